@@ -75,7 +75,11 @@ pub fn world(seed: u64) {
             let due: Vec<u64> = waiting.iter().filter(|it| is_due(it.1)).map(|it| *it.0).collect();
             let begun = log_ins.begin();
             let is_free = running.len() < parallel as usize;
-            expect_eq!(begun.is_some(), is_free && !due.is_empty(), "seed {seed}: {due:?}");
+            expect_eq!(
+                begun.is_some(),
+                is_free && !due.is_empty(),
+                "seed {seed}: whether a password check begins, with {due:?} due"
+            );
             let Some(Attempt(attempt)) = begun else { break };
             narrate!("  the password check of attempt {attempt} starts");
             assert!(due.contains(&attempt), "seed {seed}: {attempt} had to wait");
@@ -103,7 +107,7 @@ pub fn world(seed: u64) {
 fn check_end(mut log_ins: AuthQueue, failures: impl Iterator<Item = (u64, u64)>) {
     let log_in = |log_ins: &mut AuthQueue, source, user: u64| {
         arrive(log_ins, &[(0, Source(source), &user.to_string())]);
-        expect_eq!(log_ins.begin(), Some(Attempt(0)));
+        expect_eq!(log_ins.begin(), Some(Attempt(0)), "the first password check");
         log_ins.finish(Attempt(0), true);
     };
     log_ins.tick(Ticks(100));

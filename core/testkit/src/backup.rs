@@ -24,7 +24,9 @@ fn run_to_completion(
     let mut file = Vec::new();
     loop {
         match step(backup, budget) {
-            BackupStep::Counting => assert!(file.is_empty()),
+            BackupStep::Counting => {
+                assert!(file.is_empty(), "the backup counts after sending data");
+            }
             BackupStep::Part(part, size) => {
                 file.extend(part);
                 assert!(
@@ -94,17 +96,29 @@ pub fn world(seed: u64) {
 
 /// Checks that the restored store matches the original, also after a restart.
 fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
-    expect_eq!(file.len() % 4096, 0);
+    expect_eq!(file.len() % 4096, 0, "the bytes after the last page");
     check_branches(&file);
     // For two seeds in three, make one of the meta pages stale.
     if seed % 3 < 2 {
         make_meta_page_stale(&mut file, (seed % 3) as usize);
     }
     let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
-    expect_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
+    expect_eq!(
+        (summary.keys, summary.size),
+        (store.keys(), file.len() as u64),
+        "the backup's key count and size"
+    );
     let restored = restore(file.clone(), None).unwrap();
-    expect_eq!((hash(&restored), restored.keys()), (hash(store), store.keys()), "seed {seed}");
-    expect_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
+    expect_eq!(
+        (hash(&restored), restored.keys()),
+        (hash(store), store.keys()),
+        "seed {seed}: the restored hash and key count"
+    );
+    expect_eq!(
+        loaded(&restored).full_hash(),
+        restored.full_hash(),
+        "seed {seed}: the hash after a reload"
+    );
     check_revision_bump(file, &restored, seed);
 }
 
@@ -113,9 +127,13 @@ fn check_revision_bump(file: Vec<u8>, restored: &Store, seed: u64) {
     narrate!("restore with the revision bumped by 1000");
     let bumped = restore(file, Some(1000)).unwrap();
     let (revision, compacted) = (bumped.revision(), bumped.compact_revision());
-    expect_eq!((revision, compacted), (restored.revision() + 1000, revision));
+    expect_eq!(
+        (revision, compacted),
+        (restored.revision() + 1000, revision),
+        "the bumped revision and compact revision"
+    );
     assert_ne!(bumped.state_hash(), restored.state_hash(), "the bump must change the hash");
-    expect_eq!(loaded(&bumped).keys(), restored.keys());
+    expect_eq!(loaded(&bumped).keys(), restored.keys(), "the key count after a bump");
     let again = restore(full_backup(&bumped), None).map(|again| hash(&again));
     expect_eq!(again, Ok(hash(&bumped)), "seed {seed}: no record has the raised revision");
 }

@@ -46,7 +46,11 @@ pub fn world(seed: u64) -> usize {
             }
             4..7 => member.has_served |= has_quorum,
             _ if one != other && cluster.members[other].is_up => {
-                expect_eq!(cluster.handshake(one, other).err(), None, "{one} greets {other}");
+                expect_eq!(
+                    cluster.handshake(one, other).err(),
+                    None,
+                    "the error of the handshake from {one} to {other}"
+                );
             }
             _ => {}
         }

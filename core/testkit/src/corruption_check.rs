@@ -125,7 +125,13 @@ impl Leader {
                 HashCheckOutput::Compared(_) => {
                     let is_over = |sent_at| self.now - sent_at >= TIMEOUT.0 || self.open.is_empty();
                     assert!(self.sent_at.is_some_and(is_over), "it ends without {:?}", self.open);
-                    expect_eq!(reported, self.suspects(), "of {}: {:?}", self.members, self.hashes);
+                    expect_eq!(
+                        reported,
+                        self.suspects(),
+                        "the members reported among {}, with hashes {:?}",
+                        self.members,
+                        self.hashes
+                    );
                     self.reported += reported.len();
                     (self.sent_at, self.ended) = (None, self.now);
                     self.open.clear();

@@ -182,11 +182,18 @@ pub fn world(seed: u64) {
     }
     let found = schedule.results.values().filter(|end| matches!(end, Output::Found(_)));
     let found: Vec<&Output> = found.collect();
-    expect_eq!(found.len(), size, "seed {seed}");
-    assert!(found.iter().all(|end| *end == found[0]), "seed {seed}: {found:?}");
+    expect_eq!(found.len(), size, "seed {seed}: the members that found the cluster");
+    assert!(
+        found.iter().all(|end| *end == found[0]),
+        "seed {seed}: the members found different clusters: {found:?}"
+    );
     let Output::Found(initial_members) = found[0] else { unreachable!("they were filtered") };
-    expect_eq!(initial_members.iter().collect::<BTreeSet<_>>().len(), size, "seed {seed}");
+    expect_eq!(
+        initial_members.iter().collect::<BTreeSet<_>>().len(),
+        size,
+        "seed {seed}: the distinct initial members"
+    );
     let full = Output::Refused(Refusal::Full(initial_members.clone()));
     let rejected = schedule.results.values().filter(|end| **end == full);
-    expect_eq!(rejected.count(), extra, "seed {seed}");
+    expect_eq!(rejected.count(), extra, "seed {seed}: the rejected members");
 }

@@ -1,47 +1,23 @@
-//! A comparison whose failure says, in one line, what was found and what was expected.
+//! A comparison whose failure names its subject, and the first field that differs.
 
 use std::fmt::{Arguments, Debug};
 
-/// The maximum number of bytes that are shown of one value.
-const WIDTH: usize = 200;
+use crate::difference::Difference;
 
-/// Like `assert_eq!`, with the actual value first and the expected one second.
+/// Like `assert_eq!`, with the actual value, the expected one, and what they are in words.
 macro_rules! expect_eq {
-    (@compare $actual:expr, $expected:expr, $context:expr) => {
+    ($actual:expr, $expected:expr, $($subject:tt)+) => {
         match (&$actual, &$expected) {
             (actual, expected) if *actual == *expected => {}
             (actual, expected) => {
-                $crate::expectation::fail($context, stringify!($actual), &actual, &expected)
+                $crate::expectation::fail(format_args!($($subject)+), &actual, &expected)
             }
         }
-    };
-    ($actual:expr, $expected:expr $(,)?) => {
-        expect_eq!(@compare $actual, $expected, None)
-    };
-    ($actual:expr, $expected:expr, $($context:tt)+) => {
-        expect_eq!(@compare $actual, $expected, Some(format_args!($($context)+)))
     };
 }
 
 #[cold]
 #[track_caller]
-pub(crate) fn fail(
-    context: Option<Arguments<'_>>,
-    subject: &str,
-    actual: &dyn Debug,
-    expected: &dyn Debug,
-) -> ! {
-    let [actual, expected] = [actual, expected].map(|value| format!("{value:?}"));
-    let common = actual.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
-    let [actual, expected] = [actual, expected].map(|text| excerpt(&text, common));
-    let context = context.map(|context| format!("{context}: ")).unwrap_or_default();
-    panic!("{context}`{}` is {actual}; expected {expected}", subject.replace('\n', " "));
-}
-
-/// Returns the part of a long text around the byte offset `difference`.
-fn excerpt(text: &str, difference: usize) -> String {
-    let start = difference.saturating_sub(WIDTH / 2).min(text.len().saturating_sub(WIDTH));
-    let [start, end] = [start, start + WIDTH].map(|at| text.ceil_char_boundary(at));
-    let dots = |is_cut| if is_cut { "..." } else { "" };
-    format!("{}{}{}", dots(start > 0), &text[start..end], dots(end < text.len()))
+pub(crate) fn fail(subject: Arguments<'_>, actual: &dyn Debug, expected: &dyn Debug) -> ! {
+    panic!("{subject}: {}", Difference::of(&format!("{actual:?}"), &format!("{expected:?}")));
 }

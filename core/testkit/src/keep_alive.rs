@@ -46,7 +46,7 @@ pub fn world(seed: u64) {
                     "{now}: the client reads the renewal of lease {} sent at {revision}",
                     lease.0
                 );
-                expect_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
+                expect_eq!(life.unwrap().granted.0, lease.0, "seed {seed}: the granted TTL");
                 let request = pending.get_mut(&lease.0).unwrap().pop_front().unwrap();
                 assert!(request < revision, "seed {seed}: stale renewal of lease {}", lease.0);
             }

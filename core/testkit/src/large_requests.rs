@@ -25,7 +25,11 @@ pub fn world(seed: u64) {
         for (index, (ticket, bytes)) in queue.iter().enumerate() {
             total += bytes;
             let is_admitted = receiving.admission(ticket, Ticks(0)) == LargeRequestAdmission::Enter;
-            expect_eq!(is_admitted, index == 0 || total <= LIMIT, "{ticket:?} in {queue:?}");
+            expect_eq!(
+                is_admitted,
+                index == 0 || total <= LIMIT,
+                "whether {ticket:?} is admitted from {queue:?}"
+            );
         }
     }
 }

@@ -20,6 +20,8 @@ pub mod backup;
 pub mod bootstrap;
 mod compat;
 pub mod corruption_check;
+#[doc(hidden)]
+pub mod difference;
 pub mod discovery;
 pub mod faults;
 pub mod footprint;

@@ -34,7 +34,11 @@ impl Rig {
             panic!("it does not dial")
         };
         self.step(Input::Reached(attempt));
-        expect_eq!(route(&self.step(Input::Dialled(attempt, protocol))), Some(Dialled(attempt)));
+        expect_eq!(
+            route(&self.step(Input::Dialled(attempt, protocol))),
+            Some(Dialled(attempt)),
+            "the route after dialing"
+        );
         Dialled(attempt)
     }
 

@@ -45,7 +45,11 @@ fn search(random: &mut Random) {
         rounds_with_response += u32::from(has_response);
         let end =
             if rounds_with_response < 5 { SearchStep::Pause(SECOND) } else { SearchStep::GiveUp };
-        expect_eq!(search.step(), end, "after {rounds_with_response} rounds with an answer");
+        expect_eq!(
+            search.step(),
+            end,
+            "the step after {rounds_with_response} rounds with a response"
+        );
     }
 }
 
@@ -67,7 +71,11 @@ fn reopening(random: &mut Random) {
         let is_over = end == StreamEnd::Refused || (needs_leader && pauses.len() > members);
         narrate!("the stream closes: {end:?}");
         let pause = stream.ended(end, members);
-        expect_eq!(pause.is_none(), is_over, "{end:?} at {members} members, after {pauses:?}");
+        expect_eq!(
+            pause.is_none(),
+            is_over,
+            "whether it gives up on {end:?} at {members} members, after {pauses:?}"
+        );
         let Some(pause) = pause else {
             pauses.clear();
             continue;
@@ -122,7 +130,11 @@ fn registration(random: &mut Random) {
             proxy.failed(Ticks(now));
             due = now + SECOND.0..=now + SECOND.0;
             let needs_lease = now >= registry.promised;
-            expect_eq!(proxy.next().0 == Step::Grant, needs_lease, "{step:?} fails at {now}");
+            expect_eq!(
+                proxy.next().0 == Step::Grant,
+                needs_lease,
+                "whether it requests a lease after {step:?} fails at {now}"
+            );
             continue;
         }
         let was_there = registry.has_key && now < registry.expires_at;

@@ -40,7 +40,11 @@ pub fn world(seed: u64) {
                     *last = now;
                     *since
                 });
-                expect_eq!(found.and_then(|login| login.revision), since, "seed {seed}, at {now}");
+                expect_eq!(
+                    found.and_then(|login| login.revision),
+                    since,
+                    "seed {seed}: the token's auth revision at {now}"
+                );
             }
         }
     }

@@ -28,17 +28,23 @@ pub fn world(seed: u64) {
                 let early = list.extract_if(.., |_, bytes| bytes.is_none());
                 expect_eq!(
                     responses,
-                    early.map(|(id, _)| (id, RequestOutcome::Ready)).collect::<Vec<_>>()
+                    early.map(|(id, _)| (id, RequestOutcome::Ready)).collect::<Vec<_>>(),
+                    "the responses once the member is ready"
                 );
             }
             (1..4, Some(id)) => {
                 narrate!("request {id} is canceled");
-                expect_eq!(waiters.take(id), list.remove(&id).map(drop));
+                expect_eq!(
+                    waiters.take(id),
+                    list.remove(&id).map(drop),
+                    "the call that waits for {id}"
+                );
             }
             (4..7, Some(id)) if list[&id].is_some() => {
                 expect_eq!(
                     settle(&mut waiters, id, RequestOutcome::Moved),
-                    [(id, RequestOutcome::Moved)]
+                    [(id, RequestOutcome::Moved)],
+                    "the responses to {id}"
                 );
                 expect_eq!(settle(&mut waiters, id, RequestOutcome::Moved), [], "a second answer");
                 list.remove(&id);
@@ -50,7 +56,7 @@ pub fn world(seed: u64) {
         }
     }
     narrate!("the member stops");
-    expect_eq!(waiters.stop().count(), list.len());
+    expect_eq!(waiters.stop().count(), list.len(), "the calls that a shutdown fails");
     let late = waiters.id();
     expect_eq!(waiters.wait(late, 0, ()), Err(Unavailable::Stopped), "a call after shutdown");
 }
@@ -66,7 +72,7 @@ fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
             waiters.wait(id, bytes, ()).map(|()| id)
         }
     };
-    expect_eq!(waits.is_ok(), fits, "admitting {bytes:?} beside {list:?}");
+    expect_eq!(waits.is_ok(), fits, "whether {bytes:?} is admitted beside {list:?}");
     list.extend(waits.map(|id| (id, bytes)));
 }
 

@@ -122,7 +122,7 @@ impl LockHarness {
                     expect_eq!(
                         self.queue(&lock_key.key, at).first(),
                         Some(&lock_key.created),
-                        "LO-2: {lock_key:?}"
+                        "LO-2: the first revision in the queue of {lock_key:?}"
                     );
                 }
                 let line = self.record_result(client, result);

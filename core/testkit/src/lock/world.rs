@@ -76,7 +76,7 @@ fn step(harness: &mut LockHarness, client: &'static str, value: Option<&str>) {
     harness.step(client);
     if let (false, Some(lock_key), Some(value)) = (had_key, lock_key(harness), value) {
         let found = harness.node.get(text(&lock_key.key)).map(|it| it.value);
-        expect_eq!(found, Some(value.to_owned().into()), "LO-9: {lock_key:?}");
+        expect_eq!(found, Some(value.to_owned().into()), "LO-9: the value of {lock_key:?}");
     }
 }
 
@@ -100,7 +100,11 @@ fn resign_or_proclaim(harness: &mut LockHarness, leader: LeaderKey, resigns: boo
     run_call(harness, request);
     let after = harness.node.get(&key);
     if leads {
-        expect_eq!(after.map(|it| it.value), (!resigns).then(|| "news".into()), "LO-10: {key}");
+        expect_eq!(
+            after.map(|it| it.value),
+            (!resigns).then(|| "news".into()),
+            "LO-10: the value of {key}"
+        );
     } else {
         expect_eq!(after, before, "LO-10: a former leader has changed {key}");
     }

@@ -97,8 +97,12 @@ impl Process {
         );
         let may_give_up = matches!(self.conversion, Conversion::Pending | Conversion::Failed)
             && self.everyone().chosen().is_none();
-        expect_eq!(self.real.is_starting(), may_give_up, "member {id}");
-        expect_eq!(self.real.has_peer_connected(), self.has_peer_connected, "member {id}");
+        expect_eq!(self.real.is_starting(), may_give_up, "whether member {id} is starting");
+        expect_eq!(
+            self.real.has_peer_connected(),
+            self.has_peer_connected,
+            "whether a peer has connected to member {id}"
+        );
         action
     }
 
@@ -120,7 +124,12 @@ impl Process {
     pub fn on_request(&mut self, theirs: &Status) -> bool {
         let is_new = theirs.cluster == self.own.cluster && self.record_request(theirs);
         let (dials, id) = (self.real.on_request(theirs), self.own.log.owner);
-        expect_eq!(dials, is_new, "member {id} receives a request from {}", theirs.log.owner);
+        expect_eq!(
+            dials,
+            is_new,
+            "whether member {id} dials after a request from {}",
+            theirs.log.owner
+        );
         dials
     }
 
@@ -131,7 +140,11 @@ impl Process {
             self.responses.insert(peer, (theirs, self.now));
         }
         let (is_valid, id) = (self.real.agreement().is_fenced(NodeId(peer)), self.own.log.owner);
-        expect_eq!(is_valid, self.responses.contains_key(&peer), "member {id}'s status of {peer}");
+        expect_eq!(
+            is_valid,
+            self.responses.contains_key(&peer),
+            "whether member {id} has a valid status of {peer}"
+        );
         if self.conversion == Conversion::Failed && self.are_peers_a_quorum() {
             self.had_quorum = self.now;
             self.change(Conversion::LeftToPeers);

@@ -108,7 +108,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                 if let Some(response) = cache.get(&request, now) {
                     narrate!("  cache hit");
                     let response = RangeResponse::decode(&response[..]).unwrap();
-                    expect_eq!(response, member.range(&request, newest));
+                    expect_eq!(response, member.range(&request, newest), "the cached response");
                     hits += 1;
                     continue;
                 }
@@ -122,7 +122,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
         }
         let (cached, max) = (cache.len(), limits.answers);
         assert!(cached <= max, "{cached} responses are cached; expected at most {max}");
-        expect_eq!(cache.newest(), newest);
+        expect_eq!(cache.newest(), newest, "the cache's latest revision");
     }
     (hits, survived_writes)
 }
@@ -141,9 +141,18 @@ pub fn transactions(seed: u64) -> usize {
         let effects = node.run(Action::Txn(txn.clone()));
         let Ok(Response::Txn(response)) = outcome(&effects) else { continue };
         let ranges = touched(&txn, &response);
-        expect_eq!(ranges.is_empty(), effects.events.is_empty(), "{ranges:?} of {txn:?}");
+        expect_eq!(
+            ranges.is_empty(),
+            effects.events.is_empty(),
+            "whether nothing is invalidated by {}",
+            brief(&txn)
+        );
         for key in effects.events.iter().map(|event| event.record.key_value().key) {
-            assert!(ranges.iter().any(|range| range.contains(&key)), "{key:?} of {txn:?}");
+            assert!(
+                ranges.iter().any(|range| range.contains(&key)),
+                "{key:?} is not invalidated by {}",
+                brief(&txn)
+            );
         }
         idle += usize::from(ranges.is_empty());
     }

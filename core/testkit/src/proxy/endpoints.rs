@@ -47,7 +47,11 @@ pub fn world(seed: u64) {
             endpoints.failed(&next, now);
             tried.push(next);
         };
-        expect_eq!(found.is_some(), works.values().any(|works| *works));
+        expect_eq!(
+            found.is_some(),
+            works.values().any(|works| *works),
+            "whether a working endpoint is found"
+        );
         if let Some(found) = found.filter(|_| is_sticky) {
             expect_eq!(endpoints.next_sticky(&[]), Some(found), "calls stay where it works");
         }

@@ -4,6 +4,7 @@ use quorate_core::proxy::Namespace;
 use quorate_core::random::Random;
 use quorate_core::request::{MAX_TXN_OPS, check_txn};
 
+use crate::narration::brief;
 use crate::store::generator::Draw;
 use crate::store::harness::{Node, all};
 
@@ -20,7 +21,7 @@ pub fn world(seed: u64) {
     // Bring both stores to the same revision, with no history.
     let revision = own.delete("gone", "").header.unwrap().revision;
     shared.put("b", "foreign");
-    expect_eq!(own.compact(revision), shared.compact(revision));
+    expect_eq!(own.compact(revision), shared.compact(revision), "the response to a compaction");
     let foreign = shared.range(&all()).kvs;
     let keys = ["a", "aa", "b", "c"].map(Into::into).to_vec();
     let mut draw = Draw { random: Random::new(seed), keys };
@@ -29,10 +30,10 @@ pub fn world(seed: u64) {
         if check_txn(&txn, MAX_TXN_OPS).is_ok() {
             let response =
                 shared.txn(space.inside(txn.clone())).map(|response| space.outside(response));
-            expect_eq!(response, own.txn(txn.clone()), "{txn:?}");
+            expect_eq!(response, own.txn(txn.clone()), "the response to {}", brief(&txn));
         }
     }
     let mut outside = shared.range(&all()).kvs;
     outside.retain(|kv| !kv.key.starts_with(b"app/"));
-    expect_eq!(outside, foreign);
+    expect_eq!(outside, foreign, "the keys outside the namespace");
 }

@@ -51,8 +51,8 @@ pub fn world(seed: u64) -> (u32, u32) {
         leases.sort_unstable();
         leases.dedup();
         expect_eq!(leases.len(), in_flight.len(), "one request for a lease at a time");
-        expect_eq!(renewals.is_idle(), waiting == 0);
+        expect_eq!(renewals.is_idle(), waiting == 0, "whether the proxy is idle");
     }
-    expect_eq!(renewals.give_up().len(), waiting);
+    expect_eq!(renewals.give_up().len(), waiting, "the abandoned renewals");
     (requested, sent)
 }

@@ -214,11 +214,8 @@ impl World {
             }
             // The received events must be a prefix of the history.
             let all = self.member.events(&watch.create, watch.from, self.member.revision());
-            assert!(
-                all.starts_with(&watch.heard),
-                "a watcher received {:?}; expected a prefix of {all:?}",
-                watch.heard
-            );
+            let due = &all[..all.len().min(watch.heard.len())];
+            expect_eq!(watch.heard, due, "the events that a watcher received");
         } else if response.events.is_empty() {
             // A progress notification must follow all events up to its revision.
             let watch_ids: Vec<i64> = match response.watch_id {
@@ -272,16 +269,26 @@ impl World {
         ranges.sort();
         ranges.dedup();
         expect_eq!(self.member.watchers(), ranges.len(), "watches on one range are coalesced");
-        expect_eq!(self.proxy.counts().watchers, ranges.len());
+        expect_eq!(
+            self.proxy.counts().watchers,
+            ranges.len(),
+            "the proxy's watchers on the member"
+        );
         let watches: usize = self.clients.values().map(|client| client.watches.len()).sum();
-        expect_eq!(self.proxy.counts().watches, watches);
+        expect_eq!(self.proxy.counts().watches, watches, "the watches of the proxy's clients");
         for client in self.clients.values() {
             assert!(client.asked.is_empty(), "no answer to {:?}", client.asked);
-            expect_eq!(client.unread.len(), 0);
+            expect_eq!(client.unread.len(), 0, "a client's unread responses");
             assert!(client.was_ahead || !client.wants_progress, "no progress message");
             for watch in client.watches.values() {
                 let all = self.member.events(&watch.create, watch.from, self.member.revision());
-                expect_eq!(watch.heard, all, "{:?} from {}", watch.create, watch.from);
+                expect_eq!(
+                    watch.heard,
+                    all,
+                    "the events of {:?} from revision {}",
+                    watch.create,
+                    watch.from
+                );
                 self.finished += 1;
             }
         }

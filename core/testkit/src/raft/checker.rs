@@ -138,13 +138,19 @@ impl Checker {
             let is_durable = disk.log.hard.term > *term || disk.log.hard.vote == Some(*to);
             let last = self.candidates[&(*term, *to)];
             let is_recent = disk.promised.is_none_or(|promised| last.is_as_recent_as(promised));
-            assert!(is_durable && is_recent, "{envelope} with {disk:?}");
+            assert!(
+                is_durable && is_recent,
+                "{envelope} is not durable, or is for a stale log: {disk:?}"
+            );
         } else if let Message::AppendAccepted { matched } = message
             && is_same_term
             && let Some(at) = matched.0.checked_sub(1)
         {
             let entry = self.leaders[term].1.get(at as usize);
-            assert!(entry.is_some_and(|it| disk.log.covers(*it)), "{envelope} with {disk:?}");
+            assert!(
+                entry.is_some_and(|it| disk.log.covers(*it)),
+                "{envelope} acknowledges an entry that is not durable: {disk:?}"
+            );
         }
     }
 }

@@ -247,7 +247,10 @@ impl Checker {
         let Some((Request::MoveLeader(target), led)) = requested else {
             panic!("{id} requested {requested:?}")
         };
-        assert!([leader, led].contains(&Some(target)), "{id}: {leader:?} leads");
+        assert!(
+            [leader, led].contains(&Some(target)),
+            "{id} reports a leadership transfer, but the leader is {leader:?}"
+        );
     }
 
     fn check_lease_response(

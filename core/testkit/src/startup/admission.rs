@@ -113,7 +113,11 @@ impl<'a> World<'a> {
                 let screened = admission.screen_join_request(&from, &model.store, processes);
                 let reply =
                     screened.map(|()| admission.on_join_request(&from, &model.store, Term(term)));
-                expect_eq!(reply, model.join_request(theirs, term > 1), "a join request");
+                expect_eq!(
+                    reply,
+                    model.join_request(theirs, term > 1),
+                    "the response to a join request"
+                );
             }
             9 => self.join_response(theirs),
             10 if model.state == State::Admitted => {
@@ -178,7 +182,7 @@ impl<'a> World<'a> {
     fn join_response(&mut self, theirs: &Side) {
         narrate!("a join response from {}", brief(theirs));
         let result = self.admission.on_join_response(&theirs.introduce());
-        expect_eq!(result, self.model.join_response(theirs), "a join response");
+        expect_eq!(result, self.model.join_response(theirs), "the result of a join response");
     }
 
     /// Returns whether the handshake may continue.
@@ -252,8 +256,16 @@ impl<'a> World<'a> {
             AdmissionState::Rejected(rejection) => State::Rejected(rejection.reason),
         };
         expect_eq!(state, model.state, "the member's admission");
-        expect_eq!(admission.is_disposable(), model.is_disposable(), "its directory");
-        expect_eq!(admission.roster().has_peers(), !model.records.is_empty(), "its records");
+        expect_eq!(
+            admission.is_disposable(),
+            model.is_disposable(),
+            "whether its directory is disposable"
+        );
+        expect_eq!(
+            admission.roster().has_peers(),
+            !model.records.is_empty(),
+            "whether it has records of peers"
+        );
         self.persist();
     }
 

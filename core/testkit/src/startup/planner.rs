@@ -169,7 +169,7 @@ fn check_member(started: &Started, scenario: &Scenario, expected: &Outcome) {
 }
 
 fn check_storage(started: &Started, dir: &DataDirectory) {
-    expect_eq!(dir.is_backend_open, true, "the backend after a startup");
+    expect_eq!(dir.is_backend_open, true, "whether the backend is open after a startup");
     expect_eq!(dir.backend.health, Health::Intact, "the backend after a startup");
     let (stored, store) = (dir.backend.load().unwrap(), &started.store);
     expect_eq!(stored.applied(), store.applied(), "the last entry in the backend");

@@ -43,7 +43,7 @@ fn clients(random: &mut Random) {
             NotReadyResponse::Unprocessed(Ticks(CONNECT_TICKS.saturating_sub(now)))
         };
         let response = member.call(request, Ticks(now), Ticks(now));
-        expect_eq!(response, expected, "request {request} at tick {now}");
+        expect_eq!(response, expected, "the response to request {request} at tick {now}");
     }
 }
 
@@ -58,7 +58,7 @@ fn download(random: &mut Random) {
         narrate!("{bytes} of about {total} bytes have arrived after {age} ticks");
         let is_due = (0..10).any(|line| (before + 1..=age).contains(&((5 * SECOND) << line)));
         let logs = download.advance(Ticks(begin + age), bytes);
-        expect_eq!(logs, is_due, "progress after {age} ticks");
+        expect_eq!(logs, is_due, "whether it logs progress after {age} ticks");
         expect_eq!(download.total(), (total > 0).then(|| total.max(bytes)), "the expected size");
     }
 }

@@ -221,7 +221,11 @@ pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeRes
     };
     let header = ResponseHeader { revision: found.revision(), member_id: 7, ..Default::default() };
     let expected = RangeResponse { header: Some(header), ..response.clone() };
-    expect_eq!(encode(found, Some(header), usize::MAX), expected.encode_to_vec());
+    expect_eq!(
+        encode(found, Some(header), usize::MAX),
+        expected.encode_to_vec(),
+        "the encoded response"
+    );
 }
 
 /// Concatenates all parts of a response, and checks its announced length.
@@ -232,7 +236,7 @@ fn encode(
 ) -> Vec<u8> {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
     while !found.take_part(header.take(), max_bytes, &mut bytes) {}
-    expect_eq!(bytes.len(), length);
+    expect_eq!(bytes.len(), length, "the encoded length");
     bytes
 }
 
@@ -249,7 +253,8 @@ pub fn read_txn(
                 for max_bytes in [0, 40, usize::MAX] {
                     expect_eq!(
                         encode(found.clone(), found.header, max_bytes),
-                        response.encode_to_vec()
+                        response.encode_to_vec(),
+                        "the response that is encoded in chunks"
                     );
                 }
                 return Ok(response);

@@ -109,13 +109,18 @@ impl Trial {
         };
         let before = self.sweeping.store.full_hash();
         let effects = self.sweeping.run(action.clone());
-        expect_eq!(outcome(&effects), expected, "{action:?}");
+        expect_eq!(outcome(&effects), expected, "the result of {}", brief(&action));
         if !effects.events.is_empty() {
             let (store, revision) = (&self.sweeping.store, self.model.revision);
             let replayed = store.events(revision, revision, usize::MAX, all_events).unwrap();
-            expect_eq!(effects.events, replayed.changes, "WA-22: {action:?}");
+            expect_eq!(effects.events, replayed.changes, "WA-22: the events of {}", brief(&action));
         }
-        expect_eq!(self.lazy.execute(action.clone()), expected, "{action:?}");
+        expect_eq!(
+            self.lazy.execute(action.clone()),
+            expected,
+            "the lazy store's result of {}",
+            brief(&action)
+        );
         if expected.is_err() {
             self.seen.refused += 1;
             assert_ne!(self.sweeping.store.full_hash(), before, "the position moved");
@@ -130,10 +135,15 @@ impl Trial {
         let repeating = [&txn.success, &txn.failure].map(|list| repeats(list, &self.draw.keys));
         let expected = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
         narrate!("validate {}", brief(&txn));
-        expect_eq!(check_txn(&txn, MAX_TXN_OPS), expected, "{txn:?}");
+        expect_eq!(check_txn(&txn, MAX_TXN_OPS), expected, "the validation of {}", brief(&txn));
         let is_valid = !conflicts(&txn.success) && !conflicts(&txn.failure);
         let checked = check_txn_at(&txn, MAX_TXN_OPS, FeatureLevel::LATEST);
-        expect_eq!(checked, if is_valid { Ok(()) } else { expected }, "{txn:?}");
+        expect_eq!(
+            checked,
+            if is_valid { Ok(()) } else { expected },
+            "the validation of {}",
+            brief(&txn)
+        );
         if !is_valid {
             self.seen.repeating += 1;
         } else if txn_kind(&txn) == TxnKind::Write {
@@ -144,7 +154,12 @@ impl Trial {
             let expected = self.model.clone().txn(&txn);
             for budget in [1, 2, 5, usize::MAX] {
                 for node in [&self.sweeping, &self.lazy] {
-                    expect_eq!(read_txn(&node.store, &txn, budget), expected, "{budget}: {txn:?}");
+                    expect_eq!(
+                        read_txn(&node.store, &txn, budget),
+                        expected,
+                        "in steps of {budget}, the response to {}",
+                        brief(&txn)
+                    );
                 }
             }
         }
@@ -205,7 +220,7 @@ impl Trial {
             Step::More(_) => unreachable!(),
         });
         if !(is_replaced && self.model.mark > Some(at) && reply == Err(Refusal::Compacted)) {
-            expect_eq!(reply, expected, "in {steps} steps: {request:?}");
+            expect_eq!(reply, expected, "in {steps} steps, the response to {}", brief(&request));
             self.seen.reads_across_compaction += usize::from(steps > 1);
         }
     }
@@ -232,7 +247,9 @@ impl Trial {
                 restarted.filter(|restarted| restarted.is_err() || self.model.mark > Some(begun)),
             );
         };
-        assert!(expected.contains(&response), "{response:?} is none of {expected:?}: {txn:?}");
+        if !expected.contains(&response) {
+            expect_eq!(response, expected[0], "in steps, the response to {}", brief(&txn));
+        }
     }
 
     /// Checks that an incremental HashKV reflects the state at its start.
@@ -249,9 +266,13 @@ impl Trial {
         let Ok(HashStep::Done(found)) = step else {
             let lacks_history = is_replaced && self.model.mark > Some(compacted);
             assert!(lacks_history, "it was begun in time: {step:?}");
-            return expect_eq!(step.err(), Some(Refusal::Compacted));
+            return expect_eq!(step.err(), Some(Refusal::Compacted), "the error of HashKV");
         };
-        expect_eq!(found, KvHash { hash, revision: current, compacted, current });
+        expect_eq!(
+            found,
+            KvHash { hash, revision: current, compacted, current },
+            "the result of HashKV"
+        );
     }
 
     /// Changes or replaces the store, and returns whether it has been replaced since the read
@@ -287,8 +308,16 @@ impl Trial {
         self.seen.restarts_amid_removal +=
             usize::from(self.sweeping.store.has_pending_compaction());
         let loaded = load(&self.sweeping.disk).unwrap();
-        expect_eq!(loaded.position_row(), self.sweeping.store.position_row());
-        expect_eq!(loaded.size_in_use(), self.sweeping.store.size_in_use());
+        expect_eq!(
+            loaded.position_row(),
+            self.sweeping.store.position_row(),
+            "the position row after a reload"
+        );
+        expect_eq!(
+            loaded.size_in_use(),
+            self.sweeping.store.size_in_use(),
+            "the size in use after a reload"
+        );
         self.sweeping.store = loaded;
         self.remembered.clear();
         self.seen.history_reads += self.copy.reads.load(Ordering::Relaxed);
@@ -309,18 +338,27 @@ impl Trial {
 
     fn compare(&mut self) {
         let (one, other, model) = (&self.sweeping.store, &self.lazy.store, &self.model);
-        expect_eq!(one.state_hash(), other.state_hash());
-        expect_eq!(one.full_hash(), other.full_hash());
-        expect_eq!((one.revision(), one.keys()), (model.revision, model.at(model.revision).len()));
+        expect_eq!(one.state_hash(), other.state_hash(), "the state hashes of two stores");
+        expect_eq!(one.full_hash(), other.full_hash(), "the full hashes of two stores");
+        expect_eq!(
+            (one.revision(), one.keys()),
+            (model.revision, model.at(model.revision).len()),
+            "the revision and key count"
+        );
         for (age, hash) in self.remembered.iter().rev().enumerate() {
             let expected = (age < 10).then_some(KvHash { current: model.revision, ..*hash });
-            expect_eq!(one.compaction_hash(hash.revision), expected);
+            expect_eq!(one.compaction_hash(hash.revision), expected, "the hash of the compaction");
         }
         let request = self.draw.range(model.revision);
         let expected = model.range(&request);
         narrate!("  check {}", brief(&request));
-        expect_eq!(read(one, &request), expected, "{request:?}");
-        expect_eq!(read_in_steps(other, &request, 2), expected, "{request:?}");
+        expect_eq!(read(one, &request), expected, "the response to {}", brief(&request));
+        expect_eq!(
+            read_in_steps(other, &request, 2),
+            expected,
+            "in steps, the response to {}",
+            brief(&request)
+        );
         let from = self.draw.random.below(model.revision as u64 + 3) as i64;
         let budget = 1 + self.draw.random.below(4) as usize;
         narrate!("  check events and HashKV for revision {from}");
@@ -356,7 +394,11 @@ fn revision_of(key: &[u8]) -> (i64, u64) {
 fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     let compact_revision = model.mark.unwrap_or(0);
     if from < compact_revision {
-        expect_eq!(store.events(from, i64::MAX, budget, all_events), Err(Refusal::Compacted));
+        expect_eq!(
+            store.events(from, i64::MAX, budget, all_events),
+            Err(Refusal::Compacted),
+            "the events of a compacted revision"
+        );
         return;
     }
     let to = model.revision - 1;
@@ -376,16 +418,24 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
         next = step.next;
     }
     let expected: Vec<_> = model.past.iter().filter(|it| (from..=to).contains(&it.0)).collect();
-    expect_eq!(actual.len(), expected.len());
+    expect_eq!(actual.len(), expected.len(), "the number of events");
     for (actual, (main, sub, key, entry)) in actual.iter().zip(expected) {
-        expect_eq!((actual.at.main, u64::from(actual.at.sub)), (*main, *sub));
-        expect_eq!(actual.record.key(), key.as_ref());
+        expect_eq!(
+            (actual.at.main, u64::from(actual.at.sub)),
+            (*main, *sub),
+            "an event's revision"
+        );
+        expect_eq!(actual.record.key(), key.as_ref(), "an event's key");
         let before = model.at(main - 1).get(key).map(|kv| (*kv).clone());
         let before = before
             .filter(|_| *main > compact_revision && entry.as_ref().is_none_or(|it| it.version > 1));
-        expect_eq!(actual.previous.as_ref().map(|record| record.key_value()), before);
+        expect_eq!(
+            actual.previous.as_ref().map(|record| record.key_value()),
+            before,
+            "an event's prev_kv"
+        );
         let kv = entry.as_ref().map_or(0, |entry| entry.version);
-        expect_eq!(actual.record.key_value().version, kv);
+        expect_eq!(actual.record.key_value().version, kv, "an event's version");
     }
 }
 
@@ -407,7 +457,7 @@ fn check_hash(store: &Store, model: &Model, revision: i64, budget: usize) {
         let (compacted, current) = (model.mark.unwrap_or(-1), model.revision);
         Ok(KvHash { hash: model.hash_kv(at), revision: at, compacted, current })
     };
-    expect_eq!(found, expected, "at {revision}");
+    expect_eq!(found, expected, "HashKV at revision {revision}");
 }
 
 /// Runs a random history on a few keys.

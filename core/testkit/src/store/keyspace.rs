@@ -45,32 +45,32 @@ fn compare_reads(node: &Node, model: &Model, draw: &mut Draw, reads: u64) {
         let request = draw.range(model.revision);
         narrate!("  check {}", brief(&request));
         let expected = model.range(&request);
-        expect_eq!(read(&node.store, &request), expected, "{request:?}");
+        expect_eq!(read(&node.store, &request), expected, "the response to {}", brief(&request));
         let budget = 1 + draw.random.below(5) as usize;
         let in_steps = read_in_steps(&node.store, &request, budget);
-        expect_eq!(in_steps, expected, "in steps of {budget}: {request:?}");
+        expect_eq!(in_steps, expected, "in steps of {budget}, the response to {}", brief(&request));
         if let Ok(response) = &expected {
             check_encoding(&node.store, &request, response);
         }
     }
     let now = model.at(model.revision);
-    expect_eq!(node.store.keys(), now.len());
-    expect_eq!(node.store.revision(), model.revision);
+    expect_eq!(node.store.keys(), now.len(), "the key count");
+    expect_eq!(node.store.revision(), model.revision, "the revision");
 }
 
 /// Reloads the store from its backend, and checks that it is unchanged.
 pub fn restart(node: &mut Node) {
     node.flush();
     let loaded = load(&node.disk).unwrap();
-    expect_eq!(loaded.full_hash(), node.store.full_hash());
-    expect_eq!(loaded.state_hash(), node.store.state_hash());
-    expect_eq!(loaded.applied(), node.store.applied());
-    expect_eq!(loaded.revision(), node.store.revision());
-    expect_eq!(loaded.members(), node.store.members());
-    expect_eq!(loaded.keys(), node.store.keys());
+    expect_eq!(loaded.full_hash(), node.store.full_hash(), "the full hash after a reload");
+    expect_eq!(loaded.state_hash(), node.store.state_hash(), "the state hash after a reload");
+    expect_eq!(loaded.applied(), node.store.applied(), "the applied entry after a reload");
+    expect_eq!(loaded.revision(), node.store.revision(), "the revision after a reload");
+    expect_eq!(loaded.members(), node.store.members(), "the members after a reload");
+    expect_eq!(loaded.keys(), node.store.keys(), "the key count after a reload");
     let sizes = |store: &quorate_core::store::Store| (store.size_in_use(), store.size());
-    expect_eq!(sizes(&loaded), sizes(&node.store));
-    expect_eq!(loaded.position_row(), node.store.position_row());
+    expect_eq!(sizes(&loaded), sizes(&node.store), "the sizes after a reload");
+    expect_eq!(loaded.position_row(), node.store.position_row(), "the position row after a reload");
     node.store = loaded;
 }
 
@@ -86,7 +86,12 @@ pub fn run(seed: u64, keys: Vec<Bytes>, commands: u64, reads: u64) {
             _ => Action::Put(draw.put()),
         };
         let expected = expect(&mut model, &action);
-        expect_eq!(node.execute(action.clone()), expected, "seed {seed}: {action:?}");
+        expect_eq!(
+            node.execute(action.clone()),
+            expected,
+            "seed {seed}: the result of {}",
+            brief(&action)
+        );
         compare_reads(&node, &model, &mut draw, reads);
         if draw.one_in(20) {
             restart(&mut node);
@@ -100,7 +105,7 @@ fn check_rows(node: &Node, model: &Model) {
     let rows = node.disk.iter().filter(|(key, _)| key[0] == b'k');
     for ((_, value), (_, _, key, kv)) in rows.zip(&model.past) {
         let tombstone = KeyValue { key: key.clone(), ..Default::default() };
-        expect_eq!(*value, kv.as_ref().unwrap_or(&tombstone).encode_to_vec());
+        expect_eq!(*value, kv.as_ref().unwrap_or(&tombstone).encode_to_vec(), "a stored key-value");
     }
 }
 

@@ -74,16 +74,16 @@ fn assert_equal(node: &Node, model: &Model) {
         .leases()
         .map(|(id, span)| (id.0, (span.since.0, span.ttl.0, span.remaining.map(|left| left.0))))
         .collect();
-    expect_eq!(leases, model.leases);
-    expect_eq!(node.store.revision(), model.revision);
-    expect_eq!(node.store.keys(), model.key_leases.len());
+    expect_eq!(leases, model.leases, "the leases");
+    expect_eq!(node.store.revision(), model.revision, "the revision");
+    expect_eq!(node.store.keys(), model.key_leases.len(), "the key count");
     for id in IDS {
         let keys: Vec<_> = node.store.keys_of(LeaseId(id)).map(|key| key.to_vec()).collect();
         let expected: Vec<_> = model.keys(id).iter().map(|key| key.as_bytes().to_vec()).collect();
-        expect_eq!(keys, expected, "lease {id}");
+        expect_eq!(keys, expected, "the keys of lease {id}");
     }
     for (key, lease) in &model.key_leases {
-        expect_eq!(node.get(key).unwrap().lease, *lease, "{key}");
+        expect_eq!(node.get(key).unwrap().lease, *lease, "the lease of {key}");
     }
 }
 
@@ -99,7 +99,11 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
             let ttl = 1 + random.below(1000).cast_signed();
             let response = node.execute(grant(id, ttl));
             if known.is_some() {
-                return expect_eq!(response, Err(Refusal::LeaseExists));
+                return expect_eq!(
+                    response,
+                    Err(Refusal::LeaseExists),
+                    "the response to a second grant"
+                );
             }
             assert!(
                 matches!(&response, Ok(Response::LeaseGrant(done)) if done.ttl == ttl),
@@ -109,7 +113,7 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
         }
         1 => {
             let response = node.execute(revoke(id));
-            expect_eq!(response.is_ok(), known.is_some());
+            expect_eq!(response.is_ok(), known.is_some(), "whether the revocation succeeds");
             assert!(
                 response.is_ok() || response == Err(Refusal::LeaseNotFound),
                 "the response is {response:?}; expected success or LeaseNotFound"
@@ -149,7 +153,11 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
         }
         _ => match node.execute(put_with(key, id)) {
             Ok(_) => model.put(key, Some(id)),
-            Err(error) => expect_eq!((error, known), (Refusal::LeaseNotFound, None)),
+            Err(error) => expect_eq!(
+                (error, known),
+                (Refusal::LeaseNotFound, None),
+                "the error, and the model's lease"
+            ),
         },
     }
 }
@@ -164,9 +172,13 @@ pub fn world(seed: u64) {
         if n % 20 == 0 {
             node.flush();
             let loaded = load(&node.disk).unwrap();
-            expect_eq!(loaded.full_hash(), node.store.full_hash());
-            expect_eq!(loaded.size_in_use(), node.store.size_in_use());
-            expect_eq!(loaded.facts(), node.store.facts());
+            expect_eq!(loaded.full_hash(), node.store.full_hash(), "the full hash after a reload");
+            expect_eq!(
+                loaded.size_in_use(),
+                node.store.size_in_use(),
+                "the size in use after a reload"
+            );
+            expect_eq!(loaded.facts(), node.store.facts(), "the leases after a reload");
             node.store = loaded;
             assert_equal(&node, &model);
         }

@@ -50,7 +50,7 @@ pub fn world(seed: u64) {
             narrate!("  check {}", brief(&page));
             let found = read_in_steps(&node.store, &page, 50).unwrap();
             let expected = past[revision as usize].range(from..to).count();
-            expect_eq!(found.count, expected as i64, "{page:?}");
+            expect_eq!(found.count, expected as i64, "the count of {}", brief(&page));
         }
     }
 }

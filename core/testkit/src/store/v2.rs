@@ -54,10 +54,26 @@ pub fn world(seed: u64) {
         if random.below(20) == 0 {
             node.flush();
             let reloaded = load(&node.disk).unwrap();
-            expect_eq!(reloaded.full_hash(), node.store.full_hash(), "seed {seed}");
-            expect_eq!(reloaded.size_in_use(), node.store.size_in_use(), "seed {seed}");
-            expect_eq!(reloaded.v2_get("/", true), node.store.v2_get("/", true), "seed {seed}");
-            expect_eq!(reloaded.v2_next_end(), node.store.v2_next_end(), "seed {seed}");
+            expect_eq!(
+                reloaded.full_hash(),
+                node.store.full_hash(),
+                "seed {seed}: the full hash after a reload"
+            );
+            expect_eq!(
+                reloaded.size_in_use(),
+                node.store.size_in_use(),
+                "seed {seed}: the size in use after a reload"
+            );
+            expect_eq!(
+                reloaded.v2_get("/", true),
+                node.store.v2_get("/", true),
+                "seed {seed}: the v2 keys after a reload"
+            );
+            expect_eq!(
+                reloaded.v2_next_end(),
+                node.store.v2_next_end(),
+                "seed {seed}: the next v2 expiry after a reload"
+            );
             node.store = reloaded;
         }
     }

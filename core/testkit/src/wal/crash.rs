@@ -156,7 +156,7 @@ impl Run {
         }
         let receipt = unsynced.synced();
         narrate!("  write {number} is acknowledged");
-        expect_eq!(receipt.number(), *number);
+        expect_eq!(receipt.number(), *number, "the number of the durable write");
         if let Some(task) = wal.preallocate(&receipt) {
             self.preallocation = Some((task, 0));
         }

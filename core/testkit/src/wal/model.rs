@@ -109,7 +109,11 @@ pub fn run(disk: &mut Disk, wal: &mut Wal, writes: &[Write]) -> Vec<FileOp> {
     }
     let unsynced = wal.plan(writes, &mut ops);
     disk.run_all(&ops);
-    expect_eq!(unsynced.synced().number(), writes[writes.len() - 1].number);
+    expect_eq!(
+        unsynced.synced().number(),
+        writes[writes.len() - 1].number,
+        "the number of the last synced write"
+    );
     ops
 }
 

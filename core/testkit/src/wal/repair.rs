@@ -123,7 +123,7 @@ fn repair(
         };
         narrate!("repair, with the store at {stored}: {error}");
         let planned = plan_repair(disk, history.layout, stored, &error).ok()?;
-        expect_eq!(planned.identity, IDENTITY);
+        expect_eq!(planned.identity, IDENTITY, "the identity of the repaired WAL");
         let crash = usize::try_from(random.below(2 * planned.plan.len() as u64)).unwrap();
         for (at, op) in planned.plan.iter().enumerate() {
             if at == crash {
@@ -174,17 +174,29 @@ pub fn world(seed: u64) -> Option<&'static str> {
         return Some("refused");
     };
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
-    assert!(log.base.index >= stored.index.min(model.base.index), "seed {seed}");
+    assert!(
+        log.base.index >= stored.index.min(model.base.index),
+        "seed {seed}: the repaired WAL begins too early"
+    );
     let outcome = if let Some(promised) = log.promised {
-        expect_eq!(promised, model.last(), "seed {seed}");
-        assert!(!last.is_as_recent_as(promised), "seed {seed}");
+        expect_eq!(promised, model.last(), "seed {seed}: the last acknowledged entry");
+        assert!(
+            !last.is_as_recent_as(promised),
+            "seed {seed}: the WAL records a loss, but has all acknowledged entries"
+        );
         assert!(log.hard.term > model.hard.term, "seed {seed}: the old leader would count it");
-        assert!(history.once_held(&log), "seed {seed}: {log:?}");
+        assert!(
+            history.once_held(&log),
+            "seed {seed}: the WAL never held the repaired log {log:?}"
+        );
         "entries lost"
     } else {
-        expect_eq!(last, model.last(), "seed {seed}");
-        expect_eq!(log.hard, model.hard, "seed {seed}");
-        assert!(model.entries.ends_with(&log.entries), "seed {seed}");
+        expect_eq!(last, model.last(), "seed {seed}: the last entry after a repair");
+        expect_eq!(log.hard, model.hard, "seed {seed}: the hard state after a repair");
+        assert!(
+            model.entries.ends_with(&log.entries),
+            "seed {seed}: the repair changed the entries"
+        );
         "whole"
     };
     let log = vote_often(&history, &mut disk, log, seed);
@@ -252,7 +264,7 @@ fn vote_often(history: &History, disk: &mut Disk, mut log: Recovered, seed: u64)
         run(disk, &mut log.wal, &[write(number, hard(term + number, None), vec![])]);
     }
     let log = reopen(disk, history.layout);
-    expect_eq!(log.promised, promised, "seed {seed}");
+    expect_eq!(log.promised, promised, "seed {seed}: the last acknowledged entry after a restart");
     log
 }
 
@@ -263,8 +275,16 @@ fn catch_up(history: &History, disk: &mut Disk, mut log: Recovered, seed: u64) {
     let next = entry(last.index.0 + 1, term.0, b"a leader's first entry");
     run(disk, &mut log.wal, &[write(1, HardState { term, vote: None }, vec![next.clone()])]);
     let log = reopen(disk, history.layout);
-    expect_eq!((log.promised, log.entries.last()), (None, Some(&next)), "seed {seed}");
-    assert!(!disk.names().iter().any(|name| name.contains("promised")), "{:?}", disk.names());
+    expect_eq!(
+        (log.promised, log.entries.last()),
+        (None, Some(&next)),
+        "seed {seed}: the recorded loss and the last entry after catching up"
+    );
+    assert!(
+        !disk.names().iter().any(|name| name.contains("promised")),
+        "the record of the loss remains among {:?}",
+        disk.names()
+    );
     let bytes: usize = disk.names().iter().map(|name| disk.bytes(name).len()).sum();
     expect_eq!(bytes % SECTOR, 0, "a partial sector");
 }

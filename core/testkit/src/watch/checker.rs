@@ -67,12 +67,20 @@ impl Checker {
         let response = message.response();
         let header = response.header.unwrap();
         assert!(header.revision <= ledger.current(), "header: {message} is from the future");
-        expect_eq!((header.cluster_id, header.member_id, header.raft_term), (0xc, 0xe, 3));
+        expect_eq!(
+            (header.cluster_id, header.member_id, header.raft_term),
+            (0xc, 0xe, 3),
+            "the header's cluster ID, member ID and term"
+        );
     }
 
     pub fn read(&mut self, message: &Message, ledger: &Ledger) {
         let response = message.response();
-        expect_eq!(message.encoded_len(), prost::Message::encoded_len(&response));
+        expect_eq!(
+            message.encoded_len(),
+            prost::Message::encoded_len(&response),
+            "the encoded length"
+        );
         if response.created {
             self.created(&response);
         } else if response.canceled {

@@ -198,7 +198,7 @@ pub fn world(seed: u64) -> usize {
     for watcher in world.watchers.iter().filter(|it| !it.is_canceled) {
         assert!(
             world.permissions.permit(watcher) && watcher.received == watcher.puts,
-            "{watcher:?}"
+            "a watcher lacks its permission, or has missed events: {watcher:?}"
         );
     }
     world.watchers.iter().filter(|it| it.received > 0 && it.is_canceled).count()
