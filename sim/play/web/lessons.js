@@ -130,6 +130,8 @@ const CHINESE = {
   "Violation of": "违反", "All invariants held": "所有不变量均成立", "run hash": "运行哈希",
   "the plan of this run": "这次运行的计划", "it never arrived": "没有到达", none: "无", "The link is in the address bar": "链接已在地址栏",
   "Click to show or hide. Double-click to show only this, or all.": "单击：显示或隐藏。双击：只显示这个，或全部。",
-  "Drag to pan, scroll to zoom, click an event for details. Heartbeats are hidden by default. Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc.":
-    "拖动可移动，滚轮可缩放，单击可查看内容。心跳默认隐藏。按键：← → 前后事件，加 shift 在同一泳道，+ − 0 缩放，v 裁决，/ 搜索，Esc。",
+  "Disk": "磁盘", "Faults": "故障", "Connections": "连接", "Clients": "客户端", "Store": "存储",
+  "Snapshots and backups": "快照与备份", "Members": "成员", "Checks": "检查",
+  "Drag to pan, scroll to zoom, click an event for details. Heartbeats and disk operations are hidden by default. Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc.":
+    "拖动可移动，滚轮可缩放，单击可查看内容。心跳和磁盘操作默认隐藏。按键：← → 前后事件，加 shift 在同一泳道，+ − 0 缩放，v 裁决，/ 搜索，Esc。",
 };

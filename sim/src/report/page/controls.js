@@ -91,7 +91,8 @@ function describe(event) {
   if (!event) {
     if (story.explanation) add("pre", story.explanation).className = "columns";
     add("div", say("Drag to pan, scroll to zoom, click an event for details. "
-      + "Heartbeats are hidden by default. Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc."));
+      + "Heartbeats and disk operations are hidden by default. "
+      + "Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc."));
     const plan = detail.appendChild(document.createElement("details"));
     plan.append(Object.assign(document.createElement("summary"), { textContent: say("the plan of this run") }),
       Object.assign(document.createElement("pre"), { textContent: story.plan }));
@@ -231,7 +232,7 @@ function chips() {
       button.setAttribute("aria-pressed", thing.shown);
       button.title = say("Click to show or hide. Double-click to show only this, or all.");
       if (thing.message) button.appendChild(document.createElement("i")).style.background = kindColour(thing);
-      button.append(thing.name);
+      button.append(id === "others" ? say(thing.name) : thing.name);
       if (thing.count) button.appendChild(document.createElement("small")).textContent = thing.count;
       button.onclick = click => {
         if (click.detail === 2) {
@@ -265,8 +266,9 @@ function showFinished() {
   tellVerdict(`${ops.length} operations, ${events.length} events`);
   chips();
   filter();
+  drawList(); // The list can scroll to the failure only once it has its height.
+  showVerdict();
   describe(null);
-  showAll();
 }
 
 readColours();

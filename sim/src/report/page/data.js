@@ -39,7 +39,7 @@ function laneFor(id) {
 
 function takeKinds(named) {
   for (const [name, message] of named.slice(kinds.length)) {
-    kinds.push({ at: kinds.length, name, message, count: 0, shown: !/^heartbeat/.test(name) });
+    kinds.push({ at: kinds.length, name, message, count: 0, shown: !/^(heartbeat|Disk)/.test(name) });
   }
 }
 
@@ -105,7 +105,7 @@ function takeVerdict(verdict) {
   accused.forEach(op => op.accused = true);
   judged = !verdict ? null : accused.length
     ? { from: Math.min(...accused.map(op => op.begin)), to: Math.max(...accused.map(op => op.end ?? op.begin)) }
-    : { from: story.end, to: story.end };
+    : { from: verdict.time ?? story.end, to: verdict.time ?? story.end };
 }
 
 /// A pair as key=value, values without their padding.

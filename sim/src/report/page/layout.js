@@ -90,6 +90,7 @@ function showVerdict() {
   if (!judged) return showAll();
   const around = Math.max((judged.to - judged.from) * 0.6, story.end / 60);
   show(judged.from - around, judged.to + around);
-  select(events.find(event => event.op?.accused) ?? events[events.length - 1], false);
+  const last = shown.findLast(event => event.at <= judged.to);
+  select(events.find(event => event.op?.accused) ?? last, false);
 }
 

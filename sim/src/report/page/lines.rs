@@ -12,6 +12,7 @@ use std::collections::HashMap;
 
 use serde::Serialize;
 
+use super::categories;
 use crate::base::time::{Micros, SECOND};
 
 /// A parsed trace line.
@@ -72,7 +73,8 @@ impl Events {
         let index = self.list.len();
         let (verb, rest) = event.text.split_once(' ').unwrap_or((&event.text, ""));
         let kind = message_kind(rest).filter(|_| matches!(verb, "send" | "receive"));
-        let kind = self.kind(kind.unwrap_or(verb_kind(verb, event.lane)), kind.is_some());
+        let name = kind.unwrap_or_else(|| categories::of(&event.text, event.lane, members));
+        let kind = self.kind(name, kind.is_some());
         let payload = match verb {
             "send" => {
                 let copies = self.copies.entry(rest.to_owned()).or_default();
@@ -127,15 +129,6 @@ fn message_kind(rest: &str) -> Option<&str> {
     payload.split(' ').nth(1)
 }
 
-/// Returns the kind of an event other than a message. A client's line may begin with a call number.
-fn verb_kind(verb: &str, lane: Option<usize>) -> &str {
-    match lane {
-        None => "world",
-        Some(_) if verb.starts_with('#') => "outcome",
-        Some(_) => verb.trim_end_matches(':'),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -174,19 +167,24 @@ mod tests {
         assert_eq!(rows[0], r#"[5,2,0,"start 1"]"#);
         assert_eq!(rows[1], r##"[5,5,1,"#7 ok"]"##);
         assert_eq!(rows[2], r#"[5,null,2,"heal"]"#);
-        assert_eq!(rows[3], r#"[5,null,2,"n4 start 1"]"#, "there is no such member");
+        assert_eq!(rows[3], r#"[5,null,3,"n4 start 1"]"#, "there is no such member");
         assert_eq!(rows.len(), 4);
     }
 
     #[test]
-    fn evictions_loads_and_steps_are_kinds_in_the_lane_of_their_member() {
-        let lines = [
-            "0.000005 n2 evicts k01 (revision 2)",
-            "0.000006 n2 suspends entry 6 to load values, before its first change",
-            "0.000007 n2 loads k01 (revision 2) for request #3 of c0",
-        ];
-        let events = read(&lines.map(str::to_owned), 3);
-        assert_eq!(events.kinds, ["evicts", "suspends", "loads"].map(|it| Kind(it.into(), false)));
-        assert!(events.list.iter().all(|event| event.lane == Some(1)));
+    fn events_have_named_categories() {
+        for (line, category) in [
+            ("n2 evicts k01 (revision 2)", "Store"),
+            ("n2 removes 3 rows", "Store"),
+            ("n2 remove 01.wal", "Disk"),
+            ("n2 is killed", "Faults"),
+            ("n2 has no way to n1", "Connections"),
+            ("n2 1 runs an early release", "Members"),
+            ("c0 opens s1 to n1", "Clients"),
+            ("violation of liveness", "Checks"),
+        ] {
+            let events = read(&[format!("0.000005 {line}")], 3);
+            assert_eq!(events.kinds, [Kind(category.into(), false)], "{line}");
+        }
     }
 }

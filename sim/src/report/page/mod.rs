@@ -19,6 +19,7 @@
 //! In the browser, `data.js` reads the data, `layout.js` assigns colors and positions, `drawing.js`
 //! draws, and `controls.js` handles the mouse and keyboard.
 
+mod categories;
 mod lines;
 mod timeline;
 
@@ -160,6 +161,7 @@ fn verdict(violation: &Violation) -> Value {
     json!({
         "invariant": violation.invariant.name(),
         "what": violation.what,
+        "time": violation.time,
         "ops": numbers(&violation.what, "operation ").collect::<Vec<_>>(),
         "members": numbers(&violation.what, "n").collect::<Vec<_>>(),
     })
