@@ -7,6 +7,7 @@ use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, Outcome, simulate};
+use quorate_sim::search::replay::replay;
 use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink, shrink_while};
 
 /// The time limit is generous, so that only the run count matters.
@@ -109,4 +110,15 @@ fn only_the_settings_that_matter_remain() {
     let text = shrunk.unwrap().0.plan.to_string();
     let keywords: Vec<_> = text.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(keywords, ["members", "duration", "clients", "backups"]);
+}
+
+/// The missing fence stands in for a real bug, which the shrinker cannot switch off.
+#[test]
+fn a_shrunk_plan_passes_once_its_bug_is_fixed() {
+    let plan = include_str!("../../../traces/seen/a_lock_without_fencing.plan").parse().unwrap();
+    let budget = Budget { runs: 30, ..BUDGET };
+    let mut plan = shrink(plan, None, Format::V3, budget, &mut |_, _| {}).unwrap().plan;
+    assert_eq!(plan.expect.at_least, [(Counter::Elections, 1)]);
+    plan.settings.unfenced_writes = false;
+    assert_eq!(replay(&plan), Ok(()));
 }

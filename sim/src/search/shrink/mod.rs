@@ -16,6 +16,7 @@
 //! - With a planted bug, the result passes without that bug.
 //! - The same plan and number of runs give the same result, unless the time limit is reached.
 
+mod expectation;
 mod parts;
 mod settings;
 mod time;
@@ -34,7 +35,6 @@ use crate::plan::types::Plan;
 use crate::plan::validation::problems;
 use crate::run::Outcome;
 use crate::run::{Engine, simulate_cluster};
-use crate::search::replay;
 use crate::search::watch_plan;
 
 /// The limits on shrinking.
@@ -142,10 +142,7 @@ pub fn shrink(
         is_accepted.then_some(outcome)
     };
     let (mut shrunk, outcome) = shrink_while(plan, format, budget, &mut fails, each)?;
-    shrunk.plan.expect = replay::expectation(&shrunk.plan, planted, &outcome);
-    if format == Format::V2 {
-        shrunk.plan.expect.at_least.retain(|(counter, _)| counter.is_in_format2());
-    }
+    shrunk.plan.expect = expectation::after_fix(&shrunk.plan, planted, format, &outcome);
     shrunk.violation = outcome.verdict.err();
     Some(shrunk)
 }
