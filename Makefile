@@ -49,7 +49,7 @@ quick: ## Test the core and the golden traces, and simulate seeds on both engine
 	$(BY_CARGO) sweep --seeds 101..121 --engine madsim
 
 test: ## Run all tests, including the simulations (FEATURES=package/feature)
-	cargo test $(WORKSPACE)
+	.ci/test.sh cargo test $(WORKSPACE)
 
 check: ## Check formatting, lints, documentation links and planted bugs (FEATURES=package/feature)
 	@docs/check.sh
@@ -90,8 +90,9 @@ exhaust: ## Model-check a small cluster (BOUNDS="--timeouts 3 .." BUG=name RELEA
 	$(SIMULATE) exhaust $(or $(BOUNDS),--all) $(if $(BUG),--bug $(BUG))
 
 sweep: ENGINE = raw
-sweep: ## Simulate a range of seeds (SEEDS=1..1000 ENGINE=raw|madsim BUG=name RELEASE=1 PGO=1)
-	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(GENERATE) $(if $(BUG),--bug $(BUG))
+sweep: ## Simulate a range of seeds (SEEDS=1..1000 PLAN=file COUNTERS=1 ENGINE=raw|madsim BUG=name RELEASE=1 PGO=1)
+	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(GENERATE) $(if $(BUG),--bug $(BUG)) \
+	  $(if $(PLAN),--plan $(call path,$(PLAN))) $(if $(COUNTERS),--counters)
 
 explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 FORMAT=2|3 RELEASE=1 PGO=1)
 	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) \

@@ -421,7 +421,7 @@ mod tests {
         // SAFETY: only the table of files is unsafe to unshare.
         let is_isolated = unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.is_ok();
         if !is_isolated || TcpSocket::new_v6().is_err() {
-            return crate::to_stderr!("SKIPPED: no network of its own with IPv6");
+            return crate::to_stderr!("SKIPPED ipv4_wildcard_also_binds_ipv6: no IPv6 namespace");
         }
         let port = Port::bind(&["http://0.0.0.0:2379".parse().unwrap()], "").unwrap();
         let locations: Vec<String> =

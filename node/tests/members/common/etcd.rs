@@ -112,7 +112,7 @@ impl Release {
         let [server, client, tool] =
             ["etcd", "etcdctl", "etcdutl"].map(|name| format!("{directory}/{name}"));
         let programs = [[&server, "--version"], [&client, "version"], [&tool, "version"]];
-        let can_run = is_installed(test) && can_run(test, &programs);
+        let can_run = is_installed(test) & can_run(test, &programs);
         can_run.then_some(Self { server, client, tool })
     }
 }
@@ -129,13 +129,17 @@ pub fn can_run(test: &str, programs: &[[&str; 2]]) -> bool {
         let result = Command::new(program).arg(argument).output();
         result.err().map(|reason| format!("{program} cannot be run: {reason}"))
     };
-    let Some(reason) = programs.iter().find_map(run) else { return true };
+    let reasons: Vec<String> = programs.iter().filter_map(run).collect();
     let is_required = env::var_os("REQUIRE_ETCD").is_some_and(|value| value == "1");
-    assert!(!is_required, "{test}: {reason}");
-    // Not `eprintln!`: that is only shown for a test that fails.
-    let text = format!("SKIPPED {test}: {reason}\n");
-    std::io::stderr().write_all(text.as_bytes()).unwrap();
-    false
+    // `make test` counts distinct names, and tests that share a helper pass the same one.
+    let thread = std::thread::current();
+    let test = thread.name().filter(|name| *name != "main").unwrap_or(test);
+    for reason in &reasons {
+        assert!(!is_required, "{test}: {reason}");
+        // Not `eprintln!`: that is only shown for a test that fails.
+        std::io::stderr().write_all(format!("SKIPPED {test}: {reason}\n").as_bytes()).unwrap();
+    }
+    reasons.is_empty()
 }
 
 /// Returns a loopback address with a free port.
