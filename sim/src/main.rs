@@ -12,10 +12,12 @@ macro_rules! say {
 
 mod cli {
     pub mod bugs;
+    pub mod counters;
     pub mod coverage;
     pub mod exhaust;
     pub mod experiment;
     pub mod explore;
+    pub mod plan_sweep;
     pub mod run;
     pub mod shrink;
     pub mod source;
@@ -52,7 +54,7 @@ struct Cli {
 enum Command {
     /// Run one seed or plan, and print its events and verdict.
     Run(cli::run::RunArgs),
-    /// Run a range of seeds, and print the failures, or else the combined counters.
+    /// Run a range of seeds, or one plan with each of them, and print the failures.
     Sweep(cli::sweep::SweepArgs),
     /// Enable each planted bug in turn, find a seed that detects it, and shrink that seed's plan.
     Bugs(cli::bugs::BugsArgs),

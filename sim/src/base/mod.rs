@@ -4,6 +4,7 @@ pub mod bug;
 pub mod counters;
 pub mod cpu_time;
 pub(crate) mod ddmin;
+pub(crate) mod decimal;
 pub(crate) mod fast_map;
 pub mod fate;
 pub(crate) mod ids;

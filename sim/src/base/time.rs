@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use super::decimal::scaled;
+
 /// Microseconds, in virtual time or on one member's clock.
 pub type Micros = u64;
 
@@ -32,10 +34,13 @@ impl FromStr for Span {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        let parse = |(suffix, unit): (&str, Micros)| {
-            word.strip_suffix(suffix)?.parse::<Micros>().ok()?.checked_mul(unit).map(Self)
-        };
-        let span = [("s", SECOND), ("ms", MILLI), ("us", 1)].into_iter().find_map(parse);
-        span.ok_or_else(|| format!("\"{word}\" is not a duration in whole s, ms or us"))
+        let parse =
+            |(suffix, unit): (&str, Micros)| scaled(word.strip_suffix(suffix)?, unit).map(Self);
+        let span = [("m", 60 * SECOND), ("s", SECOND), ("ms", MILLI), ("us", 1)]
+            .into_iter()
+            .find_map(parse);
+        span.ok_or_else(|| {
+            format!("\"{word}\" is not a duration in m, s, ms or us, to a whole microsecond")
+        })
     }
 }

@@ -9,13 +9,14 @@ use quorate_sim::base::trace::Reader;
 use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::report::page::Recorder;
-use quorate_sim::report::skipped::skipped_lines;
+use quorate_sim::report::skipped::warnings;
 use quorate_sim::report::summary::{Replay, Summary};
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 use quorate_sim::run::{Engine, Outcome};
 use quorate_sim::search::origin::Origin;
 
+use super::counters::show_outcome;
 use super::source::Source;
 use crate::{CliError, CliResult, check_build, file_error, show};
 
@@ -110,7 +111,7 @@ fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<(Outcome, Vec<String>), C
     let recorder = Recorder::default();
     let reader = Some(recorder.reader(args.printer()));
     let outcome = simulate_cluster(plan.clone(), args.engine, args.planted, reader);
-    say!("{outcome}");
+    show_outcome(&outcome);
     if let Some(explanation) = outcome.explanation(plan) {
         say!("\n{explanation}\n");
     }
@@ -119,7 +120,7 @@ fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<(Outcome, Vec<String>), C
     if outcome.verdict.is_err() {
         say!("shrink: make shrink {}", args.make_variables());
     } else if matches!(args.source.origin(), Origin::File(_)) {
-        args.source.warn(&skipped_lines(plan, &trace));
+        args.source.warn(&warnings(plan, &outcome));
     }
     Ok((outcome, trace))
 }

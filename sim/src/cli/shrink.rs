@@ -64,8 +64,18 @@ pub fn shrink_one(args: &ShrinkArgs) -> CliResult {
 
 /// Shrinks the plan of a failed seed of a sweep.
 pub fn shrink_failure(failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
-    let (plan, origin, bug) = (failure.plan(), failure.origin(), failure.planted);
-    let format = output_format(&plan, bug, format, plan.format(Format::V2))?;
+    shrink_plan(failure.plan(), failure.origin(), failure.planted, format, Format::V2)
+}
+
+/// Shrinks a plan within the default budget.
+pub fn shrink_plan(
+    plan: Plan,
+    origin: Origin,
+    bug: Option<Bug>,
+    requested: Option<Format>,
+    preferred: Format,
+) -> Result<(), CliError> {
+    let format = output_format(&plan, bug, requested, plan.format(preferred))?;
     Job { plan, origin, bug, format, budget: Budget::default(), out: None }.run()
 }
 

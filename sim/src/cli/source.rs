@@ -82,7 +82,11 @@ impl Source {
 }
 
 pub fn read_plan(file: &Path) -> Result<Parsed, CliError> {
-    Parsed::new(&read_text(file)?).map_err(|it| file_error(file, &first_messages(&it.to_string())))
+    parse_plan(file, &read_text(file)?)
+}
+
+pub fn parse_plan(file: &Path, text: &str) -> Result<Parsed, CliError> {
+    Parsed::new(text).map_err(|it| file_error(file, &first_messages(&it.to_string())))
 }
 
 /// Reads UTF-8, or the UTF-16 that PowerShell writes. Keywords are ASCII, so comments may be in any

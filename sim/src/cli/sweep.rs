@@ -1,6 +1,7 @@
 //! `quorate-sim sweep` and `quorate-sim hash`: run a range of seeds.
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -12,6 +13,8 @@ use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::search::sweep::{Sweep, Tally};
 
+use super::counters::is_terminal;
+use super::plan_sweep::PlanSweep;
 use super::shrink::shrink_failure;
 use super::source::GeneratorArg;
 use crate::{CliResult, check_build, progress, seeds, show};
@@ -21,6 +24,9 @@ pub struct SweepArgs {
     /// Range of seeds, such as 1..1000 (the end is exclusive).
     #[arg(long, value_parser = seeds, default_value = "1..1001")]
     seeds: Range<u64>,
+    /// Run this plan file with each seed, and save the failing plans in target/sweep.
+    #[arg(long, conflicts_with = "GeneratorArg")]
+    plan: Option<PathBuf>,
     /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
     #[arg(long, default_value_t = Engine::Raw)]
     engine: Engine,
@@ -33,7 +39,7 @@ pub struct SweepArgs {
     /// Format of the shrunk plan: 2 or 3 (default: 2, unless the plan needs format 3).
     #[arg(long, requires = "shrink")]
     format: Option<Format>,
-    /// Print the counters even if a seed fails.
+    /// Print the counters even on a terminal, or if a seed fails.
     #[arg(long)]
     counters: bool,
     #[command(flatten)]
@@ -52,24 +58,40 @@ pub fn run_many(args: &SweepArgs) -> CliResult {
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
     sweep.generator = args.generator.value;
     sweep.threads = args.threads.unwrap_or(sweep.threads);
+    let file = args.plan.as_deref().map(PlanSweep::read).transpose()?;
     let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
     let start = Instant::now();
-    let tally = sweep.run(|| bar.inc(1));
+    let tally = match &file {
+        Some(file) => file.run(&sweep, &bar),
+        None => sweep.run(|| bar.inc(1)),
+    };
     bar.finish_and_clear();
-    if args.counters || tally.failures.is_empty() {
+    if args.counters || (tally.failures.is_empty() && !is_terminal()) {
         show(&tally.counters);
         show(tally.counters.overlaps());
     }
-    tally.failures.iter().for_each(|failure| say!("{failure}"));
+    for failure in &tally.failures {
+        match &file {
+            Some(file) => file.report(failure)?,
+            None => say!("{failure}"),
+        }
+    }
     say!("{}", totals(&tally, start.elapsed()));
     say!("hash: {:016x}", tally.hash);
     if args.shrink && !tally.failures.is_empty() {
         match tally.failures.iter().find(|failure| failure.violation.is_shrinkable()) {
-            Some(first) => return shrink_failure(first, args.format).map(|()| false),
+            Some(first) => {
+                match &file {
+                    Some(file) => file.shrink(first, args.format)?,
+                    None => shrink_failure(first, args.format)?,
+                }
+                return Ok(false);
+            }
             None => say!("nothing to shrink: only small worlds failed"),
         }
     }
-    if let Some(summary) = tally.failures.first().and_then(|first| Replay::from(first).summary()) {
+    let replay = |first| file.as_ref().map_or_else(|| Replay::from(first), |it| it.replay(first));
+    if let Some(summary) = tally.failures.first().and_then(|first| replay(first).summary()) {
         say!("\n{summary}");
     }
     Ok(tally.failures.is_empty())

@@ -17,6 +17,7 @@ use super::checker::{Check, Checker};
 use super::event::Event;
 use super::hooks::Hooks;
 use super::host::Stage;
+use super::symptoms::Symptom;
 use super::timeline::Phase;
 use super::{Cluster, Name, boot, membership, planner, process};
 use crate::base::counters::Counter;
@@ -225,6 +226,8 @@ fn step_admission(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input
 /// Handles a join request at its recipient, and schedules the response.
 pub fn on_join_request(cluster: &mut Cluster, hooks: &mut Hooks, request: JoinRequest) {
     let JoinRequest { from, to, .. } = request;
+    cluster.out.symptoms.note(from, Symptom::SendsTo(to));
+    cluster.out.symptoms.note(to, Symptom::SendsTo(from));
     let intro = introduce(cluster, from).filter(|_| cluster.network.is_open(from, to));
     let response = intro.and_then(|intro| {
         let term = cluster.hosts[to].view().map_or(Term(1), |view| view.term);

@@ -17,6 +17,7 @@ use super::cache::Records;
 use super::event::Event;
 use super::hooks::Hooks;
 use super::host::Running;
+use super::symptoms::Symptom;
 use super::{Cluster, Name, process};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
@@ -137,6 +138,7 @@ pub fn exit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, error: Read
 pub fn exit_if_disk_fails(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
     let fails = !cluster.hosts[member].failing.is_empty();
     if fails {
+        cluster.out.symptoms.note(member, Symptom::IoError);
         cluster.log(format_args!("{} exits: {}", Name(member), ReadError::Io));
         process::crash(cluster, hooks, member, false);
     }

@@ -16,6 +16,7 @@ use super::checker::Check;
 use super::event::Event;
 use super::hooks::Hooks;
 use super::links::{self, Route};
+use super::symptoms::Symptom;
 use super::{Cluster, Name, admission, disk_reports, late_responses, lifecycle, router, watch_hub};
 use crate::base::counters::Counter;
 use crate::base::fate::fold;
@@ -221,6 +222,7 @@ fn record_writes(
 }
 
 pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
+    cluster.out.symptoms.note(member, Symptom::SendsTo(index_of(envelope.to)));
     let over = match links::route(cluster, member, index_of(envelope.to)) {
         Route::Any => None,
         Route::Over(end) => Some(end),

@@ -12,6 +12,7 @@ use quorate_core::types::Ticks;
 use super::checker::LinkEvent;
 use super::event::Event;
 use super::hooks::Hooks;
+use super::symptoms::Symptom;
 use super::{Cluster, Name, feature_levels, passwords};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
@@ -365,6 +366,7 @@ fn dial(
     }
     if !cluster.network.connections.can_be_dialled(peer) {
         cluster.out.count(Counter::Undialled);
+        cluster.out.symptoms.note(peer, Symptom::IsDialed);
         schedule_signal(cluster, end, Signal::Failed("the name has no address"), MILLI);
     } else if (address as u64) < cluster.plan.settings.dead_peer_urls {
         cluster.out.count(Counter::DeadDialled);
@@ -372,6 +374,8 @@ fn dial(
     } else if cluster.network.connections.is_rejected(member, peer) {
         schedule_signal(cluster, end, Signal::Failed(REFUSED), MILLI);
     } else if cluster.network.is_cut(member, peer) || cluster.network.is_cut(peer, member) {
+        cluster.out.symptoms.note(member, Symptom::SendsTo(peer));
+        cluster.out.symptoms.note(peer, Symptom::SendsTo(member));
         schedule_signal(cluster, end, Signal::Failed("it was not reached"), UNREACHABLE_TIMEOUT);
     } else {
         if is_connected(cluster, member, peer) {
@@ -442,6 +446,7 @@ fn send_signal(cluster: &mut Cluster, end: End, signal: Signal) -> bool {
     let (from, to) =
         (cluster.network.connections.host(end), cluster.network.connections.host(end.other()));
     let latency = cluster.network.connections.next_latency(end);
+    cluster.out.symptoms.note(from, Symptom::SendsTo(to));
     let carried = cluster.network.connections.carries(end) && !cluster.network.is_cut(from, to);
     if carried {
         schedule_signal(cluster, end.other(), signal, latency);

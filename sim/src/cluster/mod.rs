@@ -56,6 +56,7 @@ pub mod router;
 pub mod slow_readers;
 mod snapshotter;
 mod sweeper;
+pub mod symptoms;
 pub mod timeline;
 pub mod v2_expiry;
 pub mod values;
@@ -178,6 +179,10 @@ impl Cluster {
         boot: u64,
         actor: Actor,
     ) -> Check {
+        if self.is_alive(member, boot) {
+            self.out.symptoms.note(member, symptoms::Symptom::Runs);
+            self.out.symptoms.note(member, symptoms::Symptom::Works(actor));
+        }
         if !self.hosts[member].begin_turn(boot, actor, self.now) {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use super::checker::Check;
 use super::event::{Event, ProcessChange};
 use super::fields::Fields;
+use super::symptoms::Symptoms;
 use crate::base::counters::{Counter, Counters};
 use crate::base::time::Micros;
 use crate::base::trace::Trace;
@@ -18,6 +19,7 @@ pub struct Output {
     /// The statistics of checkers, which are added to `counters` when the run ends.
     pub tallies: RefCell<Counters>,
     pub fields: Fields,
+    pub symptoms: Symptoms,
     pub verdict: Option<Check>,
 }
 
@@ -30,6 +32,7 @@ impl Output {
             counters: Counters::default(),
             tallies: RefCell::default(),
             fields: Fields::default(),
+            symptoms: Symptoms::default(),
             verdict: None,
         }
     }

@@ -9,6 +9,7 @@ use quorate_core::wal::{FileOp, Preallocated, Preallocation};
 
 use super::hooks::Hooks;
 use super::host::Host;
+use super::symptoms::Symptom;
 use super::{Cluster, Name, process, timeline, wal_writer};
 use crate::base::counters::Counter;
 use crate::base::time::Micros;
@@ -112,6 +113,7 @@ fn complete_op(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool 
     let Some((disk, preallocator)) = cluster.hosts[member].preallocator() else { return false };
     let Some(op) = preallocator.op() else { return true };
     let result = if full && let FileOp::Create { name, .. } = &op {
+        cluster.out.symptoms.note(member, Symptom::NoSpace);
         disk.execute(&FileOp::Remove { name: name.clone() });
         cluster.out.count(Counter::PreallocationFailures);
         preallocator.finish().map(Preallocation::failed)

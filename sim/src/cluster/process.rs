@@ -6,6 +6,7 @@ use quorate_core::wal::FileOp;
 use super::event::ProcessChange;
 use super::hooks::Hooks;
 use super::host::Stage;
+use super::symptoms::Symptom;
 use super::{Cluster, Name, consensus, links};
 use crate::base::counters::Counter;
 use crate::plan::types::Actor;
@@ -41,6 +42,8 @@ pub fn fail_on_disk_error(
         | FileOp::Remove { .. } => return false,
     };
     cluster.out.count(counter);
+    let symptom = if counter == Counter::FullDisks { Symptom::NoSpace } else { Symptom::IoError };
+    cluster.out.symptoms.note(member, symptom);
     cluster.log(format_args!("{} ends: {reason}", Name(member)));
     if let Some(process) = &mut cluster.hosts[member].process {
         process.ops.clear(); // The operations after it are never begun.

@@ -15,6 +15,7 @@ use quorate_core::types::RequestId;
 use super::event::{Event, ReadEvent};
 use super::hooks::Hooks;
 use super::loader::{self, Purpose, Waiter};
+use super::symptoms::Symptom;
 use super::timeline::Phase;
 use super::{
     Cluster, Name, backend_reads, disk_space, feature_levels, lifecycle, passwords, responses,
@@ -237,6 +238,7 @@ pub fn schedule(cluster: &mut Cluster, member: usize, delay: Micros, event: Read
 /// Continues a load or a response. They stall with the router.
 pub fn on_read_event(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: ReadEvent) {
     if cluster.hosts[member].is_stalled(Actor::Router) {
+        cluster.out.symptoms.note(member, Symptom::Works(Actor::Router));
         return schedule(cluster, member, values::within_faults(cluster, TICK), event);
     }
     match event {

@@ -18,6 +18,7 @@ use quorate_core::wal::{FileOp, Identity};
 
 use super::checker::Check;
 use super::hooks::Hooks;
+use super::symptoms::Symptom;
 use super::timeline::Phase;
 use super::{
     CLUSTER, Cluster, Name, activities, backend_reads, disk_space, lost_backend, membership,
@@ -168,6 +169,7 @@ fn space_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> Snapshot
         && cluster.timeline.phase == Phase::Safety
         && rng().of(cluster.now).below(8) == 0;
     if (is_tight || !host.full.is_empty()) && rng().below(2) == 0 {
+        cluster.out.symptoms.note(member, Symptom::NoSpace);
         return SnapshotSpace { free: 0, store: 0 };
     }
     let [data, wal] = disk_space::file_systems(cluster, member).map(|disk| disk.measured);

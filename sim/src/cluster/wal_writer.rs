@@ -9,6 +9,7 @@ use quorate_core::wal::FileOp;
 use super::checker::Check;
 use super::hooks::Hooks;
 use super::host::{Process, Stage};
+use super::symptoms::Symptom;
 use super::{Cluster, Name, planner, preallocator, process, timeline};
 use crate::base::counters::Counter;
 use crate::base::fate::{Fate, fold};
@@ -204,6 +205,7 @@ pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Mi
             sync_latency(settings.fsync_latency, rng, rng.named(disk.changed()))
         }
     };
+    cluster.out.symptoms.note(member, Symptom::UsesDisk);
     (span * slow).max(1)
 }
 

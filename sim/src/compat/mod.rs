@@ -21,6 +21,8 @@ pub mod oracle;
 pub mod plan;
 mod searches;
 #[cfg(not(target_family = "wasm"))]
+pub mod skipped;
+#[cfg(not(target_family = "wasm"))]
 pub mod small_worlds;
 pub mod verdict;
 pub mod world;

@@ -5,6 +5,7 @@
 //! a write and its fsync.
 
 mod data_loss;
+pub mod effects;
 pub mod partitions;
 mod quorum_guard;
 mod reconfiguration;
@@ -12,6 +13,7 @@ mod reconfiguration;
 use std::fmt;
 use std::mem::discriminant;
 
+use self::effects::Effects;
 use crate::base::counters::Counter;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::{Hooks, Injector};
@@ -20,7 +22,7 @@ use crate::cluster::{
     Cluster, Name, consensus, feature_levels, lifecycle, links, process, wal_writer,
 };
 use crate::plan::text::format2;
-use crate::plan::types::{Fault, FaultKind, InFlight, Moment, Plan, Target, Trigger, Who};
+use crate::plan::types::{Fault, FaultKind, InFlight, Moment, Plan, Role, Target, Trigger, Who};
 
 impl Injector for Faults {
     fn on_moment(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, member: usize, what: Moment) {
@@ -34,6 +36,9 @@ pub struct Faults {
     /// The faults that wait for a moment, each with the number of occurrences so far.
     waiting: Vec<(usize, u32)>,
     active: Vec<Active>,
+    /// The faults as the plan states them, with their choice of a follower.
+    written: Vec<Fault>,
+    pub effects: Effects,
     /// Whether a crash or a drift outlasts the end of another on the same member. In a plan it
     /// does not, because stored plans must replay as they were recorded.
     pub overlap: bool,
@@ -49,7 +54,10 @@ struct Active {
 }
 
 impl Faults {
-    pub fn new(plan: &Plan) -> Self {
+    /// Takes over the choice of followers, so that the rest of the run sees only plain faults.
+    pub fn new(plan: &mut Plan) -> Self {
+        let written = plan.faults.clone();
+        plan.faults.iter_mut().for_each(|fault| fault.what = fault.what.action().clone());
         let aimed = |(index, fault): (usize, &Fault)| match fault.when {
             Trigger::Nth { .. } => Some((index, 0)),
             Trigger::At(_) => None,
@@ -57,6 +65,8 @@ impl Faults {
         Self {
             waiting: plan.faults.iter().enumerate().filter_map(aimed).collect(),
             active: Vec::new(),
+            written,
+            effects: Effects::default(),
             overlap: false,
         }
     }
@@ -69,6 +79,9 @@ impl Faults {
         member: usize,
         what: Moment,
     ) {
+        if what == Moment::Applies {
+            self.effects.check_changes(cluster);
+        }
         let mut due = Vec::new();
         for (index, count) in &mut self.waiting {
             let Trigger::Nth { who, moment, nth, after } = cluster.plan.faults[*index].when else {
@@ -99,23 +112,31 @@ impl Faults {
         cluster: &mut Cluster,
         hooks: &mut Hooks,
         index: usize,
-        it: Option<usize>,
+        mut it: Option<usize>,
     ) {
         if cluster.timeline.phase != Phase::Safety {
             return;
         }
         let fault = cluster.plan.faults[index].clone();
+        // An application's test adds faults during the run.
+        let written = self.written.get(index).unwrap_or(&fault);
+        if let FaultKind::OnFollower(nth, _) = written.what {
+            it = partitions::members_in(cluster, Role::Follower(nth), it).pop();
+        }
         let mut targets = targets(cluster, fault.what.target(), it);
         let links = partitions::links(cluster, &fault.what, &targets, it);
         if matches!(fault.what, FaultKind::CutRoles(..)) && links.is_empty() {
             targets.clear();
         }
-        let line = format!("begin {fault}{}", Targets(&targets));
+        let line = format!("begin {written}{}", Targets(&targets));
         // The hash of a stored plan does not depend on the keywords that format 3 renamed.
         cluster.out.trace.event_hashed_as(cluster.now, &line, &format2::old_keywords(&line));
         let mut active = Active { index, targets: Vec::new(), links };
         active.targets.extend(targets.iter().map(|member| (*member, cluster.hosts[*member].boots)));
+        self.effects.begin(cluster, &active);
+        let before = effects::immediate(cluster);
         apply_fault(cluster, hooks, fault.id, &fault.what, &targets, &active.links);
+        self.effects.credit(cluster, index, before);
         self.active.push(active);
         cluster.schedule_after(fault.lasts, Event::FaultEnds { index });
     }
@@ -128,6 +149,7 @@ impl Faults {
         let active = self.active.swap_remove(found);
         let fault = cluster.plan.faults[index].clone();
         cluster.log(format_args!("end fault {}", fault.id));
+        self.effects.end(cluster, index);
         let hit = active.targets.iter().map(|(member, _)| *member).collect::<Vec<_>>();
         let same_process = |(member, boot): &(usize, u64)| {
             (cluster.hosts[*member].boots == *boot).then_some(*member)
@@ -154,8 +176,10 @@ impl Faults {
                 }
             }
             FaultKind::OldCopy(_) => {
+                let before = effects::immediate(cluster);
                 hit.iter()
                     .for_each(|member| data_loss::restore_stale_copy(cluster, hooks, *member));
+                self.effects.credit(cluster, index, before);
             }
             FaultKind::Stop(_) => {
                 survivors.iter().for_each(|member| process::crash(cluster, hooks, *member, false));
@@ -195,7 +219,10 @@ impl Faults {
                 let ppm = if let Some(FaultKind::Drift(_, ppm)) = other { *ppm } else { 0 };
                 drift(cluster, &[*member], ppm);
             }),
-            FaultKind::IdleConnections(_) | FaultKind::Jump(..) | FaultKind::Members(..) => {}
+            FaultKind::IdleConnections(_)
+            | FaultKind::Jump(..)
+            | FaultKind::Members(..)
+            | FaultKind::OnFollower(..) => {}
         }
     }
 
@@ -346,6 +373,7 @@ fn apply_fault(
         }
         FaultKind::Drift(_, ppm) => drift(cluster, targets, *ppm),
         FaultKind::Jump(_, by) => jump(cluster, targets, *by),
+        FaultKind::OnFollower(..) => unreachable!("`Faults::new` has unwrapped it"),
         FaultKind::Members(_, op) => {
             targets
                 .iter()

@@ -59,12 +59,13 @@ pub fn links(
         | FaultKind::IdleConnections(_)
         | FaultKind::Drift(..)
         | FaultKind::Jump(..)
+        | FaultKind::OnFollower(..)
         | FaultKind::Members(..) => Vec::new(),
     }
 }
 
 /// Returns the members that have a role now.
-fn members_in(cluster: &Cluster, role: Role, it: Option<usize>) -> Vec<usize> {
+pub fn members_in(cluster: &Cluster, role: Role, it: Option<usize>) -> Vec<usize> {
     let (members, leader) = (cluster.hosts.len(), cluster.leader().into_iter());
     let others = leader.clone().flat_map(|at| (1..members).map(move |step| (at + step) % members));
     let mut followers = others.filter(|member| !cluster.hosts[*member].retired);

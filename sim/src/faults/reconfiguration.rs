@@ -36,7 +36,7 @@ pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: 
         MemberOp::Promote => Change::Promote(target_id),
         MemberOp::Remove => Change::Remove(target_id),
         MemberOp::Return | MemberOp::Update => Change::Update(Member {
-            peer_ur_ls: vec![format!("sim://{}/{number}", Name(target))],
+            peer_ur_ls: vec![updated_url(number, target)],
             ..member(false)
         }),
     };
@@ -51,6 +51,23 @@ pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: 
     cluster.submit(recipient, CallOrigin::MemberChange, call);
     if let Some(running) = cluster.hosts[recipient].running() {
         running.member_changes += 1;
+    }
+}
+
+fn updated_url(number: u32, target: usize) -> String {
+    format!("sim://{}/{number}", Name(target))
+}
+
+/// Whether the most recent member list is as a change would leave it.
+pub fn is_applied(cluster: &Cluster, number: u32, op: MemberOp, target: usize) -> bool {
+    let stores = cluster.hosts.iter().filter_map(|host| host.store());
+    let Some(store) = stores.max_by_key(|store| store.applied().index) else { return false };
+    let listed = store.members().iter().find(|member| member.id == id(target).0);
+    match op {
+        MemberOp::Add | MemberOp::AddLearner | MemberOp::Return => listed.is_some(),
+        MemberOp::Promote => listed.is_some_and(|member| !member.is_learner),
+        MemberOp::Remove => store.has_removed(id(target)),
+        MemberOp::Update => listed.is_some_and(|it| it.peer_ur_ls == [updated_url(number, target)]),
     }
 }
 

@@ -17,6 +17,8 @@ mod availability;
 mod bounded_queues;
 mod cluster_version;
 mod configuration;
+#[cfg(not(target_family = "wasm"))]
+pub mod differences;
 mod efficiency;
 mod election_timeout;
 mod failover;

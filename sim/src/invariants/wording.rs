@@ -41,6 +41,19 @@ pub fn brief(value: &dyn Debug) -> String {
 
 /// Shows `<actual>; expected <expected>`. Long values are cut around their first difference.
 pub fn contrast(actual: &dyn Debug, expected: &dyn Debug) -> String {
+    comparison(excerpts(actual, expected), actual, expected)
+}
+
+/// Marks `text` as a comparison, which the final verdict narrows to the first differing field.
+#[cfg_attr(target_family = "wasm", allow(unused_variables, reason = "the playground keeps `text`"))]
+pub fn comparison(text: String, actual: &dyn Debug, expected: &dyn Debug) -> String {
+    #[cfg(not(target_family = "wasm"))]
+    super::differences::record(&text, actual, expected);
+    text
+}
+
+/// The text of [`contrast`].
+pub fn excerpts(actual: &dyn Debug, expected: &dyn Debug) -> String {
     let (actual, expected) = (compact(actual), compact(expected));
     let common = actual.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
     let is_short = actual.len().max(expected.len()) <= WIDTH;

@@ -3,6 +3,7 @@
 //! ```text
 //!   quorate plan 3
 //!   members 5
+//!   duration 30s
 //!   workload 200
 //!   fault at 2500ms for 2s isolate leader
 //!   fault when leader commits nth 30 for 500ms power-loss it

@@ -259,7 +259,7 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
 fn is_one_bad_disk(fault: &Fault, settings: &Settings) -> bool {
     use FaultKind::{FailingDisk, FullDisk, LowDiskSpace, SlowDisk, Stall};
     let is_of_disk = matches!(
-        fault.what,
+        fault.what.action(),
         SlowDisk(..) | FailingDisk(_) | FullDisk(_) | LowDiskSpace(_) | Stall(_, Actor::Wal)
     );
     let lasts = |start: Micros| start.saturating_add(fault.lasts) >= settings.duration;
@@ -317,7 +317,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
     use FaultKind::*;
     let machines = settings.machines();
     let has_peers = || require!(machines > 1, "a single member sends no messages");
-    let rate = |rate| require!((1..=ALWAYS).contains(rate), "a rate is 1 to {ALWAYS} millionths");
+    let rate = |rate: &u32| require!(*rate <= ALWAYS, "a rate is at most 100%, or {ALWAYS}");
     match kind {
         Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
         | IdleConnections(_) => Ok(()),
@@ -350,6 +350,8 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
             (-1_000_000..=100_000_000).contains(millionths),
             "expected -1000000, which stops the clock, to 100000000"
         ),
+        OnFollower(nth, kind) => links::check_link((Role::Follower(*nth), Role::Leader), settings)
+            .and(check_fault_kind(kind, settings)),
         Jump(_, by) => check_time(by.unsigned_abs()),
     }
 }

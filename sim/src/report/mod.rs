@@ -1,10 +1,12 @@
 //! Presents a run to a person.
 
 #[cfg(not(target_family = "wasm"))]
-mod events;
+mod assertions;
+#[cfg(not(target_family = "wasm"))]
+pub(crate) mod events;
 #[cfg(not(target_family = "wasm"))]
 pub mod experiment;
-mod numbers;
+pub(crate) mod numbers;
 pub mod page;
 #[cfg(not(target_family = "wasm"))]
 pub mod skipped;

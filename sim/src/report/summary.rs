@@ -5,6 +5,9 @@
 
 use std::fmt;
 
+use quorate_testkit::narration::NEW_RUN;
+
+use super::assertions;
 use super::events::{Event, Subjects};
 use super::numbers::numbers;
 use super::page::Recorder;
@@ -24,6 +27,8 @@ use crate::workloads::clients::driver::SESSIONS_PER_CLIENT;
 pub const MAX_LINES: usize = 40;
 const WIDTH: usize = 118;
 const LABEL_WIDTH: usize = 11;
+/// A model world describes its setup in its first steps.
+const SCENARIO_STEPS: usize = 3;
 const MAX_FAULTS: usize = 6;
 /// A plan with more settings than this is worth shrinking, and they are not listed.
 const MAX_SETTINGS: usize = 12;
@@ -127,6 +132,19 @@ fn guarantee(violation: &Violation) -> (&'static str, &'static str) {
     (violation.invariant.name(), violation.invariant.guarantee())
 }
 
+/// Splits the steps of a small world into its starting scenario and the rest.
+fn scenario(failure: &WorldFailure) -> (String, &[String]) {
+    let steps = &failure.steps;
+    let (length, separator) = match failure.world {
+        SmallWorld::Startup => {
+            (steps.iter().take_while(|it| Event::parse(it).is_none()).count(), ", ")
+        }
+        SmallWorld::Model(_) => (SCENARIO_STEPS.min(steps.len().div_ceil(2)), "\n"),
+    };
+    let (scenario, rest) = steps.split_at(length);
+    (scenario.join(separator).trim_start_matches(NEW_RUN).to_owned(), rest)
+}
+
 /// The first two paragraphs of an explanation: the anomaly, and the operations that prove it.
 fn conflict(explanation: &str) -> String {
     let paragraphs: Vec<&str> = explanation.split("\n\n").take(2).collect();
@@ -145,7 +163,7 @@ impl Summary {
         let mut summary = Self { lines: vec!["=== Failure summary ===".to_owned()], next };
         summary.paragraph("Guarantee:", name, 1);
         summary.paragraph("Expected:", expected, 2);
-        summary.paragraph("Actual:", actual, 10);
+        summary.paragraph("Actual:", &assertions::plain(actual), 10);
         summary
     }
 
@@ -190,7 +208,10 @@ impl Summary {
         };
         let guarantee =
             failure.world.guarantee().map_or(guarantee(&failure.violation), |it| (name, it));
-        Self::new(guarantee, &failure.actual, next).with_steps(&failure.steps)
+        let mut summary = Self::new(guarantee, &failure.actual, next);
+        let (scenario, steps) = scenario(failure);
+        summary.paragraph("Scenario:", &scenario, 10);
+        summary.with_steps(steps)
     }
 
     /// Replaces the next command.

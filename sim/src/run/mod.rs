@@ -14,6 +14,7 @@ use std::str::FromStr;
 use std::thread;
 
 pub use self::outcome::Outcome;
+pub(crate) use self::outcome::Unused;
 use crate::base::bug::Bug;
 use crate::base::panics;
 use crate::base::trace::Reader;

@@ -9,6 +9,7 @@ use crate::base::counters::Counters;
 use crate::base::time::Micros;
 use crate::base::violation::Violation;
 use crate::cluster::fields::Fields;
+use crate::faults::effects::NoEffect;
 use crate::invariants::history;
 use crate::plan::types::Plan;
 
@@ -39,6 +40,18 @@ pub struct Outcome {
     pub simulated: Micros,
     /// The API request fields that the run has set.
     pub fields: Fields,
+    #[cfg_attr(target_family = "wasm", allow(dead_code, reason = "the playground does not warn"))]
+    pub(crate) unused: Unused,
+}
+
+/// The lines of a plan that had no effect. Complete only if the run passed.
+#[derive(Clone, Debug, Default)]
+#[cfg_attr(target_family = "wasm", allow(dead_code, reason = "the playground does not warn"))]
+pub(crate) struct Unused {
+    /// For each fault, why it had no effect.
+    pub faults: Vec<Option<NoEffect>>,
+    /// The numbers of the operations that were not sent.
+    pub ops: Vec<u32>,
 }
 
 impl fmt::Display for Outcome {

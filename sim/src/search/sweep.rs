@@ -13,6 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 use super::origin::Origin;
+use super::watch_plan;
 use crate::base::bug::{Bug, bug_variable};
 use crate::base::counters::Counters;
 use crate::base::fate::mix;
@@ -22,7 +23,7 @@ use crate::base::watchdog;
 use crate::plan::generator::Generator;
 use crate::plan::types::Plan;
 use crate::run::world::Fields;
-use crate::run::{Engine, simulate};
+use crate::run::{Engine, Outcome, simulate};
 
 /// The configuration for simulating a range of seeds.
 #[derive(Clone, Debug)]
@@ -125,11 +126,39 @@ impl Sweep {
 
     /// Runs the seeds, calling `on_run` after every run.
     pub fn run(&self, on_run: impl Fn() + Sync) -> Tally {
+        self.run_each(&|seed| {
+            let sweep = self.clone();
+            let guard = watchdog::watch(move |found| sweep.failure(seed, found).with_replay());
+            let plan = self.generator.plan(seed, self.planted);
+            let outcome = simulate(plan, self.engine, self.planted, None);
+            drop(guard);
+            on_run();
+            outcome
+        })
+    }
+
+    /// Like [`Self::run`], with the plans of `plan_of`. Its failures cannot regenerate them.
+    #[doc(hidden)]
+    pub fn run_plans(
+        &self,
+        plan_of: impl Fn(u64) -> Plan + Sync,
+        on_run: impl Fn(&Plan, &Outcome) + Sync,
+    ) -> Tally {
+        self.run_each(&|seed| {
+            let plan = plan_of(seed);
+            let _guard = watch_plan(&plan, self.planted);
+            let outcome = simulate(plan.clone(), self.engine, self.planted, None);
+            on_run(&plan, &outcome);
+            outcome
+        })
+    }
+
+    fn run_each(&self, run: &(dyn Fn(u64) -> Outcome + Sync)) -> Tally {
         let next = AtomicU64::new(self.seeds.start);
         let total = Mutex::new(Tally::default());
         thread::scope(|scope| {
             for _ in 0..self.threads.max(1) {
-                scope.spawn(|| self.work(&next, &total, &on_run));
+                scope.spawn(|| self.work(&next, &total, run));
             }
         });
         let mut tally = total.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -138,25 +167,25 @@ impl Sweep {
     }
 
     /// Claims seeds in ascending order, so that no seed below a failing one is skipped.
-    fn work(&self, next: &AtomicU64, total: &Mutex<Tally>, on_run: &(impl Fn() + Sync)) {
+    fn work(&self, next: &AtomicU64, total: &Mutex<Tally>, run: &dyn Fn(u64) -> Outcome) {
         loop {
             let failed = total.lock().unwrap_or_else(PoisonError::into_inner).failures.len();
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= self.seeds.end || failed >= self.enough {
                 return;
             }
-            let one = self.run_one(seed);
+            let one = self.tally(seed, run(seed));
             total.lock().unwrap_or_else(PoisonError::into_inner).merge(one);
-            on_run();
         }
     }
 
-    fn run_one(&self, seed: u64) -> Tally {
+    fn failure(&self, seed: u64, violation: Violation) -> Failure {
         let Self { engine, planted, generator, .. } = *self;
-        let failed = move |violation| Failure { seed, engine, planted, generator, violation };
-        let _guard = watchdog::watch(move |violation| failed(violation).with_replay());
-        let outcome = simulate(generator.plan(seed, planted), engine, planted, None);
-        let failure = outcome.verdict.err().map(failed);
+        Failure { seed, engine, planted, generator, violation }
+    }
+
+    fn tally(&self, seed: u64, outcome: Outcome) -> Tally {
+        let failure = outcome.verdict.err().map(|violation| self.failure(seed, violation));
         Tally {
             runs: 1,
             failures: failure.into_iter().collect(),

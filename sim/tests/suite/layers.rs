@@ -18,7 +18,7 @@ const LAYERS: [&str; 12] = [
     "compat",
 ];
 
-fn files(path: PathBuf) -> Vec<PathBuf> {
+pub fn files(path: PathBuf) -> Vec<PathBuf> {
     match fs::read_dir(&path) {
         Ok(entries) => entries.flat_map(|entry| files(entry.unwrap().path())).collect(),
         Err(_) => vec![path],

@@ -37,7 +37,7 @@ fn invalid_lines_name_their_cause() {
         ("fault at 1s for 1s cut drops leader>follower3", "follower3 does not exist"),
         ("fault at 1s for 1s cut drops leader>leader", "no link to itself"),
         ("fault at 1s for 1s cut drops it>leader", "needs a \"when\" trigger"),
-        ("fault at 1s for 1s cut drops 1>follower", "such as follower1"),
+        ("fault at 1s for 1s cut drops 1>followerx", "such as follower1"),
         ("repeat 2 op 7 client 0 put k1", "another operation has this number"),
         ("repeat 10000 op client 0 put k1\nrepeat 1 op client 0 put k1", "at most 10000"),
         ("max-election-timeout 1s", "must exceed election-timeout"),

@@ -6,6 +6,8 @@
 //! regressions   stored plans pass, and still reach their scenario
 //! determinism   runs are identical across processes and thread counts
 //! plans, fuzz   the text format of plans
+//! notation      percentages, fractions, and followers as targets
+//! effects       warnings of faults without effect; the manual's plans have none
 //! replay        a replay reproduces and locates a failure
 //! shrinking     failing plans are minimized
 //! explore       guided search
@@ -24,6 +26,7 @@
 mod compat;
 mod determinism;
 mod disks;
+mod effects;
 mod elections;
 mod exhaust;
 mod experiments;
@@ -35,6 +38,7 @@ mod layers;
 mod links;
 mod locks;
 mod mad;
+mod notation;
 mod page;
 mod plans;
 mod raw;

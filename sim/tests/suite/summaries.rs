@@ -5,18 +5,19 @@ use std::process::Command;
 
 use quorate_sim::base::violation::{Invariant, Violation};
 use quorate_sim::report::summary::{MAX_LINES, Summary};
+use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 
 /// This plan fails without a planted bug.
 const UNFENCED: &str = "../traces/seen/a_lock_without_fencing.plan";
 
 /// Returns the exit code, the output and the warnings.
-fn simulator(args: &[&str]) -> (i32, String, String) {
+pub fn simulator(args: &[&str]) -> (i32, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim")).args(args).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-fn file(name: &str, bytes: &[u8]) -> String {
+pub fn file(name: &str, bytes: &[u8]) -> String {
     let path = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
     fs::write(&path, bytes).unwrap();
     path
@@ -71,4 +72,53 @@ fn a_run_warns_of_faults_that_had_no_effect() {
     let (code, _, warnings) = simulator(&["run", "--plan", &file("idle.plan", &utf16)]);
     assert_eq!((code, warnings.lines().count()), (0, 2), "{warnings}");
     assert!(warnings.contains("at that time: fault 1 ") && warnings.contains("duration: fault 2 "));
+}
+
+#[test]
+fn a_failed_assertion_shows_the_first_field_that_differs() {
+    for (left, right, shown) in [
+        (
+            "Ok(R { kvs: [K { v: 1 }, K { v: 2 }] })",
+            "Ok(R { kvs: [K { v: 1 }, K { v: 3 }] })",
+            "kvs[1].v is 2; expected 3",
+        ),
+        (r#"K { k: "é\", [", v: 1 }"#, r#"K { k: "é\", [", v: 2 }"#, "v is 1; expected 2"),
+        ("[K { v: 1 }]", "[K { v: 1 }, K { v: 2 }]", "[1] is nothing; expected K { v: 2 }"),
+        ("{7: Some(1)}", "{7: None}", "[7] is 1; expected None"),
+        ("Err(Gone)", "Ok(K { k: 0, v: 1 })", "found Err(Gone); expected K { v: 1 }"),
+        ("Some(K { k: 1, v: 1 })", "K { k: 1, v: 2 }", "v is 1; expected 2"),
+        ("[1, 2]", "[1]", "found [1, 2]; expected [1]"),
+    ] {
+        let what = format!("assertion `left == right` failed: x\n  left: {left}\n right: {right}");
+        let violation = Violation::new(Invariant::Assertion, what);
+        let summary = Summary::of_steps(&violation, &[], String::new()).to_string();
+        assert!(summary.contains(&format!("Actual:    x: {shown}\n")), "{summary}");
+    }
+}
+
+#[test]
+fn a_summary_keeps_the_scenario_of_a_small_world() {
+    let world = SmallWorld::Model(("broken", |_| panic!("wrong")));
+    let mut failure = WorldFailure::find([world], 1).unwrap();
+    failure.steps = (0..100).map(|step| format!("step {step}")).collect();
+    failure.steps[0] = format!("== {}last field", "field ".repeat(60));
+    let summary = Summary::of_small_world(&failure, 1, None).to_string();
+    assert_eq!(summary.lines().count(), MAX_LINES);
+    for part in ["Scenario:  field", "last field\n", "step 99\n"] {
+        assert!(summary.contains(part), "{summary}");
+    }
+}
+
+#[test]
+fn a_sweep_of_a_plan_saves_a_failed_seed_for_its_replay() {
+    let (directory, plan) = (env!("CARGO_TARGET_TMPDIR"), fs::canonicalize(UNFENCED).unwrap());
+    let mut sweep = Command::new(env!("CARGO_BIN_EXE_quorate-sim"));
+    sweep.args(["sweep", "--failures=1", "--threads=1", "--plan"]).arg(plan);
+    let output = sweep.current_dir(directory).output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.code() == Some(1) && text.contains("Guarantee: fencing"), "{text}");
+    let violation = text.lines().next().unwrap().split_once(": ").unwrap().1;
+    let saved = text.split_once("PLAN=").unwrap().1.split(' ').next().unwrap();
+    let (code, replay, _) = simulator(&["run", "--plan", &format!("{directory}/{saved}")]);
+    assert!(code == 1 && replay.contains(violation), "{replay}");
 }

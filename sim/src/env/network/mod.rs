@@ -45,6 +45,16 @@ struct LinkFault {
     kind: Kind,
     rate: u32,
     max_delay: Micros,
+    has_hit: bool,
+}
+
+impl LinkFault {
+    /// Returns the source of its further decisions about a message, if it affects that message.
+    fn roll(&self, rng: Fate, from: usize, to: usize) -> Option<Fate> {
+        let here = self.member.is_none_or(|member| member == from || member == to);
+        let roll = rng.named("weather").of(u64::from(self.fault));
+        (here && roll.happens(self.rate)).then_some(roll)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -160,6 +170,10 @@ impl Network {
             return counters.count(Counter::Muted);
         }
         let disturbance = self.disturbance(rng, from, to);
+        for fault in self.link_faults.iter_mut().filter(|fault| !fault.has_hit) {
+            let applies = fault.kind == Kind::Loss || !disturbance.lost;
+            fault.has_hit = applies && fault.roll(rng, from, to).is_some();
+        }
         if disturbance.lost {
             return counters.count(Counter::Lost);
         }
@@ -265,10 +279,16 @@ impl Network {
             | FaultKind::OneWay(_)
             | FaultKind::Drift(..)
             | FaultKind::Jump(..)
+            | FaultKind::OnFollower(..)
             | FaultKind::Members(..) => return false,
         };
-        self.link_faults.push(LinkFault { fault, member, kind, rate, max_delay });
+        self.link_faults.push(LinkFault { fault, member, kind, rate, max_delay, has_hit: false });
         true
+    }
+
+    /// Whether an active message fault has affected a Raft message.
+    pub(crate) fn has_hit(&self, fault: u32) -> bool {
+        self.link_faults.iter().any(|each| each.fault == fault && each.has_hit)
     }
 
     /// Removes a message fault.
@@ -296,11 +316,7 @@ impl Network {
     fn disturbance(&self, rng: Fate, from: usize, to: usize) -> Disturbance {
         let mut disturbance = Disturbance::default();
         for each in &self.link_faults {
-            let here = each.member.is_none_or(|member| member == from || member == to);
-            let roll = rng.named("weather").of(u64::from(each.fault));
-            if !here || !roll.happens(each.rate) {
-                continue;
-            }
+            let Some(roll) = each.roll(rng, from, to) else { continue };
             let by = roll.named("by").below(each.max_delay + 1);
             match each.kind {
                 Kind::Loss => disturbance.lost = true,

@@ -84,7 +84,7 @@ fn violation((invariant, finding): Violated) -> Violation {
 fn bounds(plan: &Plan) -> Bounds {
     let (mut fastest, mut ahead) = (0, 0);
     for fault in &plan.faults {
-        match fault.what {
+        match *fault.what.action() {
             FaultKind::Drift(_, ppm) => fastest = fastest.max(ppm),
             FaultKind::Jump(_, by) => ahead += by.max(0),
             FaultKind::Crash(_)
@@ -111,6 +111,7 @@ fn bounds(plan: &Plan) -> Bounds {
             | FaultKind::Undialable(_)
             | FaultKind::AddressChange(_)
             | FaultKind::OneWay(_)
+            | FaultKind::OnFollower(..)
             | FaultKind::Members(..) => {}
         }
     }

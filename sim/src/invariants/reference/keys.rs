@@ -112,22 +112,22 @@ impl Keys {
                         .is_none_or(|it| record_matches(it, key, before.as_ref()))
             });
         (!same).then(|| {
-            let actual = written.iter().map(|it| {
-                let previous = it.previous.as_ref().and_then(key_value);
-                describe_event(
-                    (it.at.main, it.at.sub),
-                    it.record.view().key,
-                    key_value(&it.record).as_ref(),
-                    previous.as_ref(),
-                )
+            let actual = written.iter().map(|it| Event {
+                revision: (it.at.main, it.at.sub.into()),
+                key: it.record.view().key.escape_ascii().to_string(),
+                kv: key_value(&it.record),
+                prev_kv: it.previous.as_ref().and_then(key_value),
             });
-            let expected = self.changes.iter().zip(0..).map(|((key, after, before), sub)| {
-                describe_event((self.revision, sub), key, after.as_ref(), before.as_ref())
+            let expected = self.changes.iter().zip(0..).map(|((key, after, before), sub)| Event {
+                revision: (self.revision, sub),
+                key: key.escape_ascii().to_string(),
+                kv: after.clone(),
+                prev_kv: before.clone(),
             });
-            format!(
-                "the events are {}",
-                wording::contrast(&Vec::from_iter(actual), &Vec::from_iter(expected))
-            )
+            let (actual, expected) = (Vec::from_iter(actual), Vec::from_iter(expected));
+            let lines = |events: &[Event]| Vec::from_iter(events.iter().map(describe_event));
+            let text = wording::excerpts(&lines(&actual), &lines(&expected));
+            format!("the events are {}", wording::comparison(text, &actual, &expected))
         })
     }
 
@@ -178,16 +178,19 @@ fn key_value(record: &Record) -> Option<KeyValue> {
     })
 }
 
-fn describe_event(
-    (main, sub): (i64, impl std::fmt::Display),
-    key: &[u8],
-    kv: Option<&KeyValue>,
-    prev_kv: Option<&KeyValue>,
-) -> String {
-    let change = kv.map_or_else(
-        || format!("DELETE {}", key.escape_ascii()),
-        |kv| format!("PUT {}", wording::compact(kv)),
-    );
+/// A put, or a delete if it has no `kv`.
+#[derive(Debug)]
+struct Event {
+    revision: (i64, u64),
+    key: String,
+    kv: Option<KeyValue>,
+    prev_kv: Option<KeyValue>,
+}
+
+fn describe_event(Event { revision: (main, sub), key, kv, prev_kv }: &Event) -> String {
+    let change = kv
+        .as_ref()
+        .map_or_else(|| format!("DELETE {key}"), |kv| format!("PUT {}", wording::compact(kv)));
     format!("{change} at revision {main}.{sub} with prev_kv {}", wording::compact(&prev_kv))
 }
 

@@ -17,6 +17,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::store::{Applier, Image, Revision, Store, Values};
 
+use super::wording;
 use crate::base::fate::Fate;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
@@ -181,17 +182,14 @@ fn same<T: PartialEq + std::fmt::Debug>(
     expected: impl IntoIterator<Item = T>,
 ) -> Result<(), String> {
     let (mut actual, mut expected) = (actual.into_iter(), expected.into_iter());
-    let show = |it: Option<T>| it.map_or("none".to_owned(), |it| format!("{it:?}"));
+    let show = |it: &Option<T>| it.as_ref().map_or("none".to_owned(), |it| format!("{it:?}"));
     loop {
         match (actual.next(), expected.next()) {
             (None, None) => return Ok(()),
             (actual, expected) if actual == expected => {}
             (actual, expected) => {
-                return Err(format!(
-                    "{what} {:.300}; expected {:.300}",
-                    show(actual),
-                    show(expected)
-                ));
+                let text = format!("{:.300}; expected {:.300}", show(&actual), show(&expected));
+                return Err(format!("{what} {}", wording::comparison(text, &actual, &expected)));
             }
         }
     }

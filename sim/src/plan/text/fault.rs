@@ -87,7 +87,9 @@ impl Target {
             "it" => Ok(Self::It),
             "all" => Ok(Self::All),
             other => number(other).map(Self::Member).map_err(|_| {
-                format!("found \"{other}\", expected a member's number, leader, it or all")
+                format!(
+                    "found \"{other}\", expected a member's number, leader, follower, it or all"
+                )
             }),
         }
     }
@@ -131,12 +133,32 @@ impl fmt::Display for FaultKind {
             Self::Drift(target, ppm) => write!(f, "drift {target} {ppm}"),
             Self::Jump(target, by) => write!(f, "jump {target} {by}"),
             Self::Members(target, op) => write!(f, "members {target} {}", op.word()),
+            Self::OnFollower(nth, kind) => {
+                let text = kind.to_string();
+                let (name, arguments) = text.split_once(" it").unwrap_or((&text, ""));
+                write!(f, "{name} {}{arguments}", Role::Follower(*nth))
+            }
         }
     }
 }
 
 impl FaultKind {
     fn read(words: &mut Words<'_>) -> Read<Self> {
+        let mut ahead = Words(words.0.clone());
+        let name = ahead.word()?;
+        match ahead.word().and_then(Role::read) {
+            Ok(Role::Follower(nth)) if name != "cut" => {
+                let line = format!("{name} it {}", ahead.rest());
+                *words = ahead;
+                let mut words = Words(line.split_whitespace());
+                let kind = Self::read_plain(&mut words)?;
+                words.end().map(|()| Self::OnFollower(nth, Box::new(kind)))
+            }
+            _ => Self::read_plain(words),
+        }
+    }
+
+    fn read_plain(words: &mut Words<'_>) -> Read<Self> {
         Ok(match words.word()? {
             "crash" => Self::Crash(Target::read(words)?),
             "power-loss" => Self::PowerLoss(Target::read(words)?),
@@ -164,15 +186,15 @@ impl FaultKind {
                     None => Self::CutRoles(links, in_flight),
                 }
             }
-            "loss" => Self::Loss(Target::read(words)?, words.number()?),
-            "duplicate" => Self::Duplicate(Target::read(words)?, words.number()?),
-            "reorder" => Self::Reorder(Target::read(words)?, words.number()?, words.span()?),
-            "delay" => Self::Delay(Target::read(words)?, words.number()?, words.span()?),
+            "loss" => Self::Loss(Target::read(words)?, words.rate()?),
+            "duplicate" => Self::Duplicate(Target::read(words)?, words.rate()?),
+            "reorder" => Self::Reorder(Target::read(words)?, words.rate()?, words.span()?),
+            "delay" => Self::Delay(Target::read(words)?, words.rate()?, words.span()?),
             "undialable" => Self::Undialable(Target::read(words)?),
             "address-change" => Self::AddressChange(Target::read(words)?),
             "one-way" => Self::OneWay(Target::read(words)?),
             "idle-connections" => Self::IdleConnections(Target::read(words)?),
-            "drift" => Self::Drift(Target::read(words)?, words.number()?),
+            "drift" => Self::Drift(Target::read(words)?, words.rate()?),
             "jump" => Self::Jump(Target::read(words)?, words.offset()?),
             "members" => {
                 Self::Members(Target::read(words)?, words.choice(MemberOp::ALL, |op| op.word())?)

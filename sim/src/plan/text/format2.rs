@@ -60,6 +60,18 @@ fn translate(text: &str, find: impl Fn(&str) -> Option<&'static str>) -> String 
     parts.collect()
 }
 
+/// Rejects the notation that only format 3 has: `10%`, `2.5s`, `1m` and a follower as a target.
+pub(super) fn check_notation(line: &str) -> Result<(), String> {
+    let is_new = |word: &&str| {
+        let is_number = word.trim_start_matches('-').starts_with(|it: char| it.is_ascii_digit());
+        let is_target = line.starts_with("fault") && !word.contains('>');
+        (is_number && (word.contains('.') || word.ends_with(['%', 'm'])))
+            || (is_target && word.starts_with("follower"))
+    };
+    let new = line.split_whitespace().find(is_new);
+    new.map_or(Ok(()), |word| Err(format!("\"{word}\" needs plan format 3")))
+}
+
 /// Returns the settings of a plan in format 2, or the first line that it cannot express.
 pub fn encode(plan: &Plan) -> Result<Numbers, String> {
     let is_in = |list: &str, word: &str| list.split(' ').any(|known| known == word);

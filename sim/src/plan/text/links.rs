@@ -51,9 +51,10 @@ impl fmt::Display for Role {
 }
 
 impl Role {
-    fn read(word: &str) -> Read<Self> {
+    pub(super) fn read(word: &str) -> Read<Self> {
         let role = match (word, word.strip_prefix("follower")) {
             ("leader", _) => Ok(Self::Leader),
+            ("follower", _) => Ok(Self::Follower(1)),
             ("followers", _) => Ok(Self::Followers),
             ("it", _) => Ok(Self::It),
             (_, Some(nth)) => nth.parse().map(Self::Follower),

@@ -116,6 +116,9 @@ impl<'a> Parser<'a> {
     fn read(&mut self, source: Source<'a>) -> Read<()> {
         let mut words = Words(source.1.split_whitespace());
         let Parsed { plan, format, numbers, warnings } = &mut self.parsed;
+        if *format == Format::V2 {
+            format2::check_notation(source.1)?;
+        }
         let mut keyword = words.word()?;
         match keyword {
             "fault" => {
@@ -141,6 +144,7 @@ impl<'a> Parser<'a> {
             "workload" => {
                 self.workload = Number(1..=workload::MAX_OPERATIONS).parse(words.word()?)?;
             }
+            "thread-stall-rate" => plan.settings.thread_stall_rate = words.rate()?,
             _ => (find_setting(keyword)?.parse)(&mut plan.settings, &words.rest())?,
         }
         if let Some((earlier, _)) = self.settings.insert(keyword, source) {

@@ -2,6 +2,7 @@
 
 use std::str::{FromStr, SplitWhitespace};
 
+use crate::base::decimal::scaled;
 use crate::base::time::{Micros, Span};
 
 /// The remaining words of one line.
@@ -74,6 +75,18 @@ impl<'a> Words<'a> {
 
     pub(super) fn number<T: FromStr>(&mut self) -> Read<T> {
         number(self.word()?)
+    }
+
+    /// Takes a percentage or a number of millionths, and returns millionths.
+    pub(super) fn rate<T: TryFrom<i64>>(&mut self) -> Read<T> {
+        let word = self.word()?;
+        let millionths = word.parse().ok().or_else(|| {
+            let (sign, size) = word.strip_prefix('-').map_or((1, word), |size| (-1, size));
+            Some(sign * i64::try_from(scaled(size.strip_suffix('%')?, 10_000)?).ok()?)
+        });
+        millionths.and_then(|rate| rate.try_into().ok()).ok_or_else(|| {
+            format!("\"{word}\" is not a valid rate in whole millionths, such as 2.5% or 25000")
+        })
     }
 
     pub(super) fn span(&mut self) -> Read<Micros> {

@@ -206,7 +206,7 @@ pub struct Plan {
 impl Plan {
     /// Whether a quota, an operator or a full disk can raise an alarm.
     pub(crate) fn has_alarms(&self) -> bool {
-        let fills_disk = |fault: &Fault| matches!(fault.what, FaultKind::LowDiskSpace(_));
+        let fills_disk = |fault: &Fault| matches!(fault.what.action(), FaultKind::LowDiskSpace(_));
         self.settings.has_alarms() || self.faults.iter().any(fills_disk)
     }
 
@@ -353,11 +353,20 @@ pub enum FaultKind {
     Members(Target, MemberOp),
     /// Like `Cut`, with links that name roles.
     CutRoles(Vec<(Role, Role)>, InFlight),
+    /// The inner fault, with `it` bound to the n-th follower of [`Role::Follower`].
+    #[doc(hidden)]
+    #[non_exhaustive]
+    OnFollower(u8, Box<Self>),
 }
 
 impl FaultKind {
+    /// Returns what the fault does, without the choice of a follower.
+    pub(crate) fn action(&self) -> &Self {
+        if let Self::OnFollower(_, kind) = self { kind } else { self }
+    }
+
     /// Returns the fault's target, or `None` for `Cut`, which names links instead. The target of
-    /// `CutRoles` is the leader, if its roles need one.
+    /// a fault that names roles is the leader, if they need one.
     pub(crate) fn target(&self) -> Option<Target> {
         match self {
             Self::Crash(target)
@@ -386,6 +395,7 @@ impl FaultKind {
             | Self::Jump(target, _)
             | Self::Members(target, _) => Some(*target),
             Self::Cut(..) => None,
+            Self::OnFollower(..) => Some(Target::Leader),
             Self::CutRoles(links, _) => links
                 .iter()
                 .any(|(from, to)| from.needs_leader() || to.needs_leader())

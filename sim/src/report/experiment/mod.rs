@@ -4,12 +4,11 @@ mod metrics;
 mod plots;
 mod tables;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 pub use self::tables::table;
-use super::skipped::skipped_lines;
+use super::skipped::WarningCounts;
 use crate::plan::text::Parsed;
 use crate::search::experiment::{Results, Variant, variant_name};
 
@@ -43,8 +42,8 @@ pub fn problems(results: &Results, directory: impl AsRef<Path>) -> Vec<String> {
     let mut problems = Vec::new();
     for (index, variant) in results.variants.iter().enumerate() {
         let (name, runs) = (variant_name(&results.axes, &variant.values), variant.runs.len());
-        for (what, count) in skipped_faults(variant) {
-            problems.push(format!("warning: {name}: in {count} of {runs} runs, {what}"));
+        for warning in skipped_faults(variant).lines(runs as u64) {
+            problems.push(format!("warning: {name}: {warning}"));
         }
         let mut failed =
             variant.runs.iter().filter_map(|it| Some((it.seed, it.violation.as_ref()?)));
@@ -63,15 +62,11 @@ pub fn problems(results: &Results, directory: impl AsRef<Path>) -> Vec<String> {
 }
 
 /// Counts the runs in which each fault had no effect.
-fn skipped_faults(variant: &Variant) -> BTreeMap<String, usize> {
-    let mut counts = BTreeMap::new();
-    if let Some(Ok(Parsed { mut plan, .. })) = variant.plan.as_deref().map(Parsed::lenient) {
+fn skipped_faults(variant: &Variant) -> WarningCounts {
+    let mut counts = WarningCounts::default();
+    if let Some(Ok(Parsed { plan, .. })) = variant.plan.as_deref().map(Parsed::lenient) {
         // A load is meant to last until the end, so unsent operations are no mistake.
-        plan.ops.clear();
-        for what in metrics::passed(variant).flat_map(|run| skipped_lines(&plan, &run.fault_events))
-        {
-            *counts.entry(what).or_default() += 1;
-        }
+        metrics::passed(variant).for_each(|run| counts.add_faults(&plan, &run.without_effect));
     }
     counts
 }

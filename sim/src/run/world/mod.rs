@@ -38,7 +38,7 @@ use crate::invariants;
 use crate::invariants::liveness::Liveness;
 use crate::invariants::raft::RaftChecker;
 use crate::plan::types::{Moment, Plan};
-use crate::run::Outcome;
+use crate::run::{Outcome, Unused};
 use crate::workloads::{self, Workloads};
 
 pub use crate::cluster::event::{Event, Location, ProcessChange};
@@ -61,12 +61,12 @@ pub struct World {
 impl World {
     /// The cluster of a plan, before its first event.
     #[must_use]
-    pub fn new(plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
+    pub fn new(mut plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
         Bug::activate(planted);
+        let faults = Faults::new(&mut plan);
         let mut invariants = Box::new(invariants::all(plan.settings.machines()));
         let mut cluster = Cluster::new(plan, RaftChecker::new, reader);
         admission::start_all(&mut cluster, invariants.as_mut());
-        let faults = Faults::new(&cluster.plan);
         crate::faults::schedule_faults(&mut cluster);
         let workloads = Workloads::start(&mut cluster);
         cluster.schedule_at(cluster.plan.settings.duration, Event::Inspect);
@@ -249,7 +249,9 @@ impl World {
     /// Ends the run. If no invariant was violated, checks the history of the clients.
     #[must_use]
     pub fn close(self) -> Outcome {
-        let Self { mut cluster, workloads, mut invariants, .. } = self;
+        let Self { mut cluster, faults, workloads, mut invariants, .. } = self;
+        let unused =
+            Unused { faults: faults.effects.close(&cluster), ops: workloads.clients.unsent() };
         let verdict = cluster.out.verdict.take().unwrap_or_else(|| {
             let what = "the run stalled: no event is scheduled".to_owned();
             Violation::of(Invariant::Liveness, what)
@@ -264,6 +266,8 @@ impl World {
         if let Err(violation) = &verdict {
             cluster.log(format_args!("violation of {violation}"));
         }
+        #[cfg(not(target_family = "wasm"))]
+        let verdict = invariants::differences::narrow(verdict);
         let Cluster { hosts, raft_model, out, now, .. } = cluster;
         let mut counters = out.counters;
         counters.merge(&out.tallies.into_inner());
@@ -280,6 +284,7 @@ impl World {
             lines: out.trace.lines(),
             simulated: now,
             fields: out.fields,
+            unused,
         }
     }
 

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::mpsc;
 
 use quorate_checks::history::Operation;
 
@@ -62,16 +61,7 @@ impl Setup {
         let plan = Parsed::lenient(&self.plan_text(seed)).expect("the plan was validated").plan;
         let _guard = watch_plan(&plan, None);
         let clients = plan.ops.iter().map(|op| (u64::from(op.number), op.client)).collect();
-        let (sender, fault_events) = mpsc::channel();
-        let mut follows_fault = false;
-        // The line after the start of a fault says whether it was skipped.
-        let reader = move |line: &str| {
-            let begins_fault = line.contains("begin fault ");
-            if std::mem::replace(&mut follows_fault, begins_fault) || begins_fault {
-                sender.send(line.to_owned()).expect("the receiver outlives the run");
-            }
-        };
-        let mut steps = Steps::new(World::new(plan, None, Some(Box::new(reader))));
+        let mut steps = Steps::new(World::new(plan, None, None));
         let observed = observe(&mut steps, self.period.clone());
         while steps.step() {}
         let outcome = steps.close();
@@ -80,7 +70,7 @@ impl Setup {
             seed,
             requests: operations.filter_map(|it| self.request(it, &clients)).collect(),
             violation: outcome.verdict.err(),
-            fault_events: fault_events.try_iter().collect(),
+            without_effect: outcome.unused.faults,
             ..observed
         }
     }

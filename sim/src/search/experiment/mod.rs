@@ -19,6 +19,7 @@ use self::leader_crash::LeaderCrash;
 use super::parallel::in_order;
 use crate::base::time::Micros;
 use crate::base::violation::Violation;
+use crate::faults::effects::NoEffect;
 
 /// The results of all runs stay in memory.
 const MAX_RUNS: u64 = 1_000_000;
@@ -90,8 +91,8 @@ pub struct Run {
     pub requests: Vec<Request>,
     /// The invariant that the run violated at any time. Its measurements are then incomplete.
     pub violation: Option<Violation>,
-    /// The lines of the trace that show whether each fault had an effect.
-    pub(crate) fault_events: Vec<String>,
+    /// For each fault of the plan, why it had no effect.
+    pub(crate) without_effect: Vec<Option<NoEffect>>,
 }
 
 /// A client's request.

@@ -173,6 +173,11 @@ impl Clients {
         connected.for_each(|prober| prober.probe_queue.clear());
     }
 
+    /// Returns the numbers of the plan's operations that have not been sent.
+    pub fn unsent(&self) -> Vec<u32> {
+        self.list.iter().flat_map(|client| &client.script).map(|op| op.number).collect()
+    }
+
     /// Returns the history of all clients. Pending calls get an unknown outcome.
     pub fn close(&mut self) -> Vec<Record> {
         for client in &mut self.list {

@@ -1,0 +1,48 @@
+//! Prints counters: all of them for a program, and only what happened for a person.
+
+use std::io::{self, IsTerminal as _};
+
+use quorate_sim::base::counters::{Counter, Counters};
+use quorate_sim::run::Outcome;
+
+const WIDTH: usize = 118;
+
+pub fn is_terminal() -> bool {
+    io::stdout().is_terminal()
+}
+
+/// Prints the counters, the verdict and the hash of a run.
+pub fn show_outcome(outcome: &Outcome) {
+    let mut text = outcome.to_string();
+    if is_terminal() {
+        text = text.replacen(&outcome.counters.to_string(), &paragraph(&outcome.counters), 1);
+    }
+    say!("{text}");
+}
+
+/// Lists the counters that are not zero, several to a line.
+fn paragraph(counters: &Counters) -> String {
+    let mut lines = vec!["counters:".to_owned()];
+    for counter in Counter::ALL.iter().filter(|counter| counters.get(**counter) > 0) {
+        let item = format!(" {} {},", counter.name(), counters.get(*counter));
+        match lines.last_mut() {
+            Some(last) if last.len() + item.len() <= WIDTH => last.push_str(&item),
+            _ => lines.push(format!(" {item}")),
+        }
+    }
+    format!("{}\n", lines.join("\n").trim_end_matches(','))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_paragraph_omits_zeros_and_wraps() {
+        let mut counters = Counters::default();
+        counters.add(Counter::Lost, 7);
+        assert_eq!(paragraph(&counters), "counters: messages lost 7\n");
+        Counter::ALL.iter().for_each(|counter| counters.count(*counter));
+        assert!(paragraph(&counters).lines().all(|line| line.len() <= WIDTH));
+    }
+}

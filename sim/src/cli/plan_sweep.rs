@@ -1,0 +1,84 @@
+//! `quorate-sim sweep --plan`: runs one plan file with each seed of a range.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use indicatif::ProgressBar;
+use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::report::skipped::WarningCounts;
+use quorate_sim::report::summary::Replay;
+use quorate_sim::search::origin::Origin;
+use quorate_sim::search::sweep::{Failure, Sweep, Tally};
+
+use super::shrink::shrink_plan;
+use super::source::{parse_plan, read_text, warn};
+use crate::{CliError, file_error};
+
+/// Where the plans of failed seeds are saved.
+const DIRECTORY: &str = "target/sweep";
+
+/// A valid plan file.
+pub struct PlanSweep<'a> {
+    file: &'a Path,
+    /// The plan stays text, because `workload` expands differently for each seed.
+    text: String,
+    format: Format,
+}
+
+impl<'a> PlanSweep<'a> {
+    pub fn read(file: &'a Path) -> Result<Self, CliError> {
+        let text = read_text(file)?;
+        let Parsed { format, warnings, .. } = parse_plan(file, &text)?;
+        warn(file, &warnings);
+        Ok(Self { file, text, format })
+    }
+
+    fn plan(&self, seed: u64) -> Plan {
+        let text = format!("{}\nseed {seed}", self.text);
+        Parsed::lenient(&text).expect("a valid plan can run with any seed").plan
+    }
+
+    /// Runs the seeds, and warns of the lines that had no effect.
+    pub fn run(&self, sweep: &Sweep, bar: &ProgressBar) -> Tally {
+        let counts = Mutex::new(WarningCounts::default());
+        let counts = || counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let tally = sweep.run_plans(
+            |seed| self.plan(seed),
+            |plan, outcome| {
+                counts().add(plan, outcome);
+                bar.inc(1);
+            },
+        );
+        bar.suspend(|| warn(self.file, &counts().lines(tally.runs)));
+        tally
+    }
+
+    /// Prints a failure, and saves its plan for a replay.
+    pub fn report(&self, failure: &Failure) -> Result<(), CliError> {
+        let Failure { seed, engine, violation, .. } = failure;
+        say!("seed {seed}, engine {engine}: {violation}");
+        let path = self.saved(*seed);
+        fs::create_dir_all(DIRECTORY)
+            .and_then(|()| fs::write(&path, self.plan(*seed).text(self.format)))
+            .map_err(|error| file_error(&path, &error))?;
+        say!("  replay: {}", self.replay(failure).command());
+        Ok(())
+    }
+
+    pub fn replay(&self, failure: &Failure) -> Replay {
+        let Failure { seed, engine, planted, .. } = *failure;
+        Replay::new(self.plan(seed), Origin::File(self.saved(seed)), engine, planted)
+    }
+
+    pub fn shrink(&self, failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
+        let (plan, origin) = (self.plan(failure.seed), Origin::File(self.saved(failure.seed)));
+        shrink_plan(plan, origin, failure.planted, format, self.format)
+    }
+
+    fn saved(&self, seed: u64) -> PathBuf {
+        let name = self.file.file_stem().unwrap_or_default().display();
+        Path::new(DIRECTORY).join(format!("{name}-{seed}.plan"))
+    }
+}
