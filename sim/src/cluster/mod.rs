@@ -60,6 +60,7 @@ pub mod slow_readers;
 mod snapshotter;
 mod stream_queues;
 mod sweeper;
+pub mod symptoms;
 pub mod timeline;
 pub mod v2_expiry;
 pub mod values;
@@ -182,6 +183,10 @@ impl Cluster {
         boot: u64,
         actor: Actor,
     ) -> Check {
+        if self.is_alive(member, boot) {
+            self.out.symptoms.note(member, symptoms::Symptom::Runs);
+            self.out.symptoms.note(member, symptoms::Symptom::Works(actor));
+        }
         if !self.hosts[member].begin_turn(boot, actor, self.now) {
             return Ok(());
         }
