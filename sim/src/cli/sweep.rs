@@ -56,7 +56,7 @@ pub fn run_many(args: &SweepArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
-    args.generator.adapt_to(args.format);
+    args.generator.adapt_to(args.format.filter(|_| args.plan.is_none()));
     sweep.generator = args.generator.value();
     sweep.threads = args.threads.unwrap_or(sweep.threads);
     let file = args.plan.as_deref().map(PlanSweep::read).transpose()?;
