@@ -30,6 +30,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 static PEER_PORTS: Mutex<[(&str, u16); 3]> = Mutex::new([("a", 27581), ("b", 27583), ("c", 27585)]);
 
 const GROWN: &str = "format-1-6e98bee4/grown.txt";
+const ARCHIVING: &str = "format-2-2f55ae05/archiving.txt";
 
 /// One member, and its process while it runs.
 struct Member {
@@ -65,11 +66,27 @@ impl Member {
     /// Creates a member from the archived data directory of a released version.
     fn released(name: &str, peer: u16, initial_cluster: &str, archive: &str) -> Self {
         let member = Self::new(name, peer, initial_cluster);
-        let data = member.directory.path().join("data");
-        fs::create_dir(&data).unwrap();
-        let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(released(archive)).arg("-C").arg(&data);
-        assert!(tar.status().unwrap().success());
+        unpack(archive, &member.directory.path().join("data"));
+        member
+    }
+
+    /// Creates the members of a released cluster, from the archives that begin with `prefix`.
+    fn released_cluster(ports: [(&str, u16); 3], prefix: &str) -> [Self; 3] {
+        let cluster = ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
+        ports.map(|(name, port)| {
+            Self::released(name, port, &cluster, &format!("{prefix}-{name}.tar.gz"))
+        })
+    }
+
+    /// Restores a backup as a single member, and runs it.
+    fn restored(backup: &Path) -> Self {
+        let mut member = Self::single();
+        let is_for_restore =
+            |flag: &&String| !flag.contains("--listen") && !flag.contains("-client-urls");
+        let mut restore = quorate();
+        restore.args(["utl", "snapshot", "restore"]).arg(backup);
+        succeed(restore.args(member.flags.iter().filter(is_for_restore)));
+        member.run();
         member
     }
 
@@ -142,6 +159,17 @@ fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
 }
 
+#[track_caller]
+fn succeed(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+}
+
+fn unpack(archive: &str, directory: &Path) {
+    fs::create_dir_all(directory).unwrap();
+    succeed(Command::new("tar").arg("-xzf").arg(released(archive)).arg("-C").arg(directory));
+}
+
 fn sha256_hex(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -199,16 +227,7 @@ fn killed_member_of_format_1_opens_intact_and_accepts_writes() {
 #[test]
 fn three_members_of_format_1_open_intact_and_accept_writes() {
     let ports = PEER_PORTS.lock();
-    let initial_cluster =
-        ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
-    let mut members = ports.map(|(name, port)| {
-        Member::released(
-            name,
-            port,
-            &initial_cluster,
-            &format!("format-1/three-members-{name}.tar.gz"),
-        )
-    });
+    let mut members = Member::released_cluster(*ports, "format-1/three-members");
     members.iter_mut().for_each(Member::start);
     members.iter().for_each(Member::wait_ready);
     members.iter().for_each(|member| assert_matches_manifest(member, "format-1/three-members.txt"));
@@ -229,14 +248,8 @@ fn assert_has_compaction_and_users(member: &mut Member) {
 }
 
 fn assert_is_backup_of_grown_cluster(backup: &Path) {
-    let mut member = Member::single();
+    let mut member = Member::restored(backup);
     member.user = Some("root:example");
-    let is_for_restore =
-        |flag: &&String| !flag.contains("--listen") && !flag.contains("-client-urls");
-    let mut restore = quorate();
-    restore.args(["utl", "snapshot", "restore"]).arg(backup);
-    assert!(restore.args(member.flags.iter().filter(is_for_restore)).status().unwrap().success());
-    member.run();
     assert_has_keyspace(&member, GROWN);
     assert_has_compaction_and_users(&mut member);
 }
@@ -273,33 +286,70 @@ fn a_grown_cluster_of_6e98bee4_opens_with_all_its_data() {
     members[0].ctl(&["put", "next", "1"]);
 }
 
+#[track_caller]
+fn assert_has_revision(member: &Member, manifest: &str, revision: u64) {
+    let expected = fs::read_to_string(released(manifest)).unwrap();
+    let flag = format!("--rev={revision}");
+    let sum = sha256_hex(&member.try_ctl(&["get", "", "--prefix", &flag]).unwrap());
+    assert!(expected.contains(&format!("{flag}: {sum}\n")), "{flag}");
+}
+
+#[track_caller]
+fn assert_has_format_2_data(member: &Member, manifest: &str) {
+    assert_has_revision(member, manifest, 0);
+    assert_has_revision(member, manifest, 40);
+    let expected = fs::read_to_string(released(manifest)).unwrap();
+    let hash = member.ctl(&["endpoint", "hashkv"]);
+    let hash = hash.split(", ").nth(1).unwrap().trim();
+    assert!(expected.contains(&format!("hashkv {hash}\n")), "{hash}");
+    let lease = expected.split_once("lease ").unwrap().1.split_once(' ').unwrap().0;
+    assert!(member.ctl(&["lease", "timetolive", lease, "--keys"]).contains("[app/leased]"));
+}
+
+fn assert_has_archived_data(member: &Member) {
+    assert_has_format_2_data(member, ARCHIVING);
+    assert!(member.ctl(&["user", "get", "alice"]).contains("reader"));
+    assert!(member.try_ctl(&["get", "key", "--rev=10"]).unwrap_err().contains("compacted"));
+}
+
+#[test]
+fn an_archiving_cluster_of_2f55ae05_opens_intact_and_accepts_writes() {
+    let (ports, archive) = (PEER_PORTS.lock(), tempfile::tempdir().unwrap());
+    unpack("format-2-2f55ae05/archive.tar.gz", archive.path());
+    let mut members = Member::released_cluster(*ports, "format-2-2f55ae05/archiving");
+    for member in &mut members {
+        member.flags.push(format!("--backup-url={}", archive.path().display()));
+        member.start();
+    }
+    members.iter().for_each(Member::wait_ready);
+    members.iter().for_each(assert_has_archived_data);
+    members[0].ctl(&["put", "next", "1"]);
+}
+
+#[test]
+fn an_archive_of_2f55ae05_is_verified_exported_and_restored() {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = directory.path().join("archive");
+    unpack("format-2-2f55ae05/archive.tar.gz", &archive);
+    succeed(quorate().args(["utl", "archive", "verify"]).arg(&archive));
+    let restore = |name: &str, flags: &[&str]| {
+        let backup = directory.path().join(name);
+        succeed(quorate().args(["utl", "archive", "export"]).args([&archive, &backup]).args(flags));
+        Member::restored(&backup)
+    };
+    assert_has_archived_data(&restore("latest.db", &[]));
+    assert_has_revision(&restore("compacted.db", &["--revision=10"]), ARCHIVING, 10);
+}
+
 #[test]
 fn a_migrated_cluster_of_format_2_opens_and_moves_its_fences() {
     let ports = PEER_PORTS.lock();
-    let initial_cluster =
-        ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
-    let mut members = ports.map(|(name, port)| {
-        Member::released(
-            name,
-            port,
-            &initial_cluster,
-            &format!("format-2-a81a244a/migrated-{name}.tar.gz"),
-        )
-    });
-    let expected = fs::read_to_string(released("format-2-a81a244a/migrated.txt")).unwrap();
-    let lease = expected.split_once("lease ").unwrap().1.split_once(' ').unwrap().0;
+    let mut members = Member::released_cluster(*ports, "format-2-a81a244a/migrated");
     for _ in 0..2 {
         members.iter_mut().for_each(Member::start);
         members.iter().for_each(Member::wait_ready);
         for member in &members {
-            for revision in ["--rev=0", "--rev=40"] {
-                let sum = sha256_hex(&member.try_ctl(&["get", "", "--prefix", revision]).unwrap());
-                assert!(expected.contains(&format!("{revision}: {sum}\n")), "{revision}");
-            }
-            let hash = member.ctl(&["endpoint", "hashkv"]);
-            let hash = hash.split(", ").nth(1).unwrap().trim();
-            assert!(expected.contains(&format!("hashkv {hash}\n")), "{hash}");
-            assert!(member.ctl(&["lease", "timetolive", lease, "--keys"]).contains("[app/leased]"));
+            assert_has_format_2_data(member, "format-2-a81a244a/migrated.txt");
             let begin = Instant::now();
             while member.directory.path().join("data/proxy").exists() {
                 assert!(begin.elapsed() < STARTUP_TIMEOUT, "{}", member.log());
