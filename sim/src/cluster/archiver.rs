@@ -11,6 +11,7 @@ use quorate_core::store::{AppliedStep, Values};
 use quorate_core::wal::Identity;
 
 use super::hooks::Hooks;
+use super::symptoms::Symptom;
 use super::timeline::Phase;
 use super::{CLUSTER, Cluster, Name, backend_reads, values};
 use crate::base::counters::Counter;
@@ -199,7 +200,12 @@ fn send(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, lane: Lane, req
     cluster.destination.requests += 1;
     let (host, now) = (&cluster.hosts[member], cluster.now);
     let course = if lane == Lane::Record {
-        if host.full.is_empty() { Course::INSTANT } else { Course::REJECTED }
+        if host.full.is_empty() {
+            Course::INSTANT
+        } else {
+            cluster.out.symptoms.note(member, Symptom::NoSpace);
+            Course::REJECTED
+        }
     } else if cluster.timeline.phase == Phase::Safety {
         Course::draw(
             cluster.keyed_rng("bucket").of(member as u64),

@@ -31,6 +31,7 @@ impl Plan {
             seed: self.settings.seed,
             members: [3, 3, 3, 5][rng.named("members").below(4) as usize],
             clients: 2,
+            wal_segment_bytes: 256 << 10,
             election_timeout,
             ..SERVER
         };

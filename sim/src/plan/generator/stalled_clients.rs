@@ -23,6 +23,7 @@ impl Plan {
             duration: 5 * SECOND,
             heartbeat_interval: 50 * MILLI,
             election_timeout: 300 * MILLI,
+            wal_segment_bytes: 64 << 10,
             snapshot_count: 4,
             snapshot_catchup_entries: 2,
             backend_batch_interval: 50 * MILLI,
