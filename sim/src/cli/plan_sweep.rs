@@ -14,7 +14,7 @@ use quorate_sim::search::sweep::{Failure, Sweep, Tally};
 
 use super::shrink::shrink_plan;
 use super::source::{parse_plan, read_text, warn};
-use crate::{CliError, file_error};
+use crate::CliError;
 
 /// Where the plans of failed seeds are saved.
 const DIRECTORY: &str = "target/sweep";
@@ -28,9 +28,13 @@ pub struct PlanSweep<'a> {
 }
 
 impl<'a> PlanSweep<'a> {
-    pub fn read(file: &'a Path) -> Result<Self, CliError> {
+    /// Fails if the plan is invalid, or cannot be shrunk in the `requested` format.
+    pub fn read(file: &'a Path, requested: Option<Format>) -> Result<Self, CliError> {
         let text = read_text(file)?;
-        let Parsed { format, warnings, .. } = parse_plan(file, &text)?;
+        let Parsed { plan, format, warnings, .. } = parse_plan(file, &text)?;
+        if requested == Some(Format::V2) {
+            plan.to_text(Format::V2)?;
+        }
         warn(file, &warnings);
         Ok(Self { file, text, format })
     }
@@ -56,15 +60,15 @@ impl<'a> PlanSweep<'a> {
     }
 
     /// Prints a failure, and saves its plan for a replay.
-    pub fn report(&self, failure: &Failure) -> Result<(), CliError> {
+    pub fn report(&self, failure: &Failure) {
         let Failure { seed, engine, violation, .. } = failure;
         say!("seed {seed}, engine {engine}: {violation}");
         let path = self.saved(*seed);
-        fs::create_dir_all(DIRECTORY)
-            .and_then(|()| fs::write(&path, self.plan(*seed).text(self.format)))
-            .map_err(|error| file_error(&path, &error))?;
-        say!("  replay: {}", self.replay(failure).command());
-        Ok(())
+        let write = |()| fs::write(&path, self.plan(*seed).text(self.format));
+        match fs::create_dir_all(DIRECTORY).and_then(write) {
+            Ok(()) => say!("  replay: {}", self.replay(failure).command()),
+            Err(error) => warn(&path, &[format!("cannot save the plan: {error}")]),
+        }
     }
 
     pub fn replay(&self, failure: &Failure) -> Replay {

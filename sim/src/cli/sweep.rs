@@ -59,7 +59,7 @@ pub fn run_many(args: &SweepArgs) -> CliResult {
     args.generator.adapt_to(args.format.filter(|_| args.plan.is_none()));
     sweep.generator = args.generator.value();
     sweep.threads = args.threads.unwrap_or(sweep.threads);
-    let file = args.plan.as_deref().map(PlanSweep::read).transpose()?;
+    let file = args.plan.as_deref().map(|it| PlanSweep::read(it, args.format)).transpose()?;
     let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
     let start = Instant::now();
     let tally = match &file {
@@ -73,7 +73,7 @@ pub fn run_many(args: &SweepArgs) -> CliResult {
     }
     for failure in &tally.failures {
         match &file {
-            Some(file) => file.report(failure)?,
+            Some(file) => file.report(failure),
             None => say!("{failure}"),
         }
     }

@@ -4,7 +4,7 @@
 //! the checker need not ask the core.
 
 use std::collections::BTreeMap;
-use std::{fmt, mem};
+use std::fmt;
 
 use quorate_core::router::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 use quorate_core::types::Ticks;
@@ -45,7 +45,8 @@ pub struct Budget {
     pub period: Micros,
     memory: ResponseMemory,
     requests: u64,
-    is_check_scheduled: bool,
+    /// When the pending check was scheduled. A pause can delay it beyond its period.
+    check_scheduled: Option<Micros>,
 }
 
 #[derive(Debug)]
@@ -97,7 +98,7 @@ impl Budget {
             period: stall.div_ceil(CHECKS_PER_STALL) * TICK,
             memory: ResponseMemory::new(limits),
             requests: 0,
-            is_check_scheduled: false,
+            check_scheduled: None,
         }
     }
 
@@ -182,24 +183,25 @@ pub fn report_wait(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, owne
 /// Reports to the core which clients have stalled since the last check.
 pub fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
-    let Budget { tickets, memory, period, is_check_scheduled, .. } = &mut running.budget;
-    let mut stalled = Vec::new();
+    let Budget { tickets, memory, period, check_scheduled, .. } = &mut running.budget;
+    let (previous, mut stalled) = (check_scheduled.take(), Vec::new());
     for ticket in tickets.values_mut() {
-        if ticket.unread_since.is_some_and(|since| since + *period <= cluster.now) {
+        if ticket.unread_since.is_some_and(|since| Some(since) < previous) {
             ticket.seen_stalled += *period;
             stalled.push(ticket.id);
         }
     }
     memory.tick(Ticks(*period / TICK), running.held.is_blocked(), |id| stalled.contains(&id));
-    *is_check_scheduled = false;
     perform_actions(cluster, hooks, member);
     cluster.report(hooks.checker.on_clients_checked(cluster, member));
     schedule_check(cluster, member);
 }
 
 fn schedule_check(cluster: &mut Cluster, member: usize) {
+    let now = cluster.now;
     let Some(budget) = budget(cluster, member) else { return };
-    if !budget.tickets.is_empty() && !mem::replace(&mut budget.is_check_scheduled, true) {
+    if !budget.tickets.is_empty() && budget.check_scheduled.is_none() {
+        budget.check_scheduled = Some(now);
         let period = budget.period;
         router::schedule(cluster, member, period, ReadEvent::ClientsAreChecked);
     }

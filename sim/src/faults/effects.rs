@@ -51,6 +51,7 @@ impl Effects {
         let (fault, symptoms) = (&cluster.plan.faults[index], &cluster.out.symptoms);
         let targets = || active.targets.iter().map(|(member, _)| *member);
         let is_down = targets().all(|member| cluster.hosts[member].process.is_none());
+        let is_empty = fault.lasts == 0 || cluster.now >= settings.duration;
         let until = |symptom, reason| {
             targets().for_each(|member| symptoms.wait_for(index, member, symptom));
             Some(reason)
@@ -60,7 +61,7 @@ impl Effects {
             Loss(_, 0) | Duplicate(_, 0) | Reorder(_, 0, _) | Delay(_, 0, _) | Drift(_, 0) => None,
             _ if active.targets.is_empty() && active.links.is_empty() => Some(NoEffect::NoTarget),
             SlowDisk(_, 1) | Jump(_, 0) | Reorder(.., 0) | Delay(.., 0) => Some(NoEffect::Neutral),
-            Pause(_) | Stall(..) | Drift(..) | LowDiskSpace(_) if fault.lasts == 0 => {
+            Pause(_) | Stall(..) | Drift(..) | LowDiskSpace(_) if is_empty => {
                 Some(NoEffect::Neutral)
             }
             Stall(_, actor) if !is_down && actor != Actor::Consensus => {
@@ -117,7 +118,7 @@ impl Effects {
     pub(super) fn end(&mut self, cluster: &Cluster, index: usize) {
         if cluster.out.symptoms.end(index) || cluster.network.has_hit(cluster.plan.faults[index].id)
         {
-            self.reasons[index] = None;
+            self.reasons[index].take_if(|reason| *reason != NoEffect::Neutral);
         }
     }
 

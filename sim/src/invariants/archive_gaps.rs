@@ -38,6 +38,8 @@ struct Process {
     bases_disturbed: Micros,
     installed: Option<Micros>,
     near_quota: Option<Micros>,
+    /// Whether the last base was abandoned, so that the next one may wait.
+    may_back_off: bool,
 }
 
 #[derive(Debug)]
@@ -125,6 +127,10 @@ impl Process {
                 self.polled = now;
                 self.generations.iter_mut().for_each(|it| it.released = it.acknowledged);
                 self.check_revisions(config)?;
+                let may_wait = self.may_back_off || self.near_quota == Some(now);
+                if self.generations.is_empty() && self.position.0 > 0 && !may_wait {
+                    return Err("begins no generation, although its buffer is empty".to_owned());
+                }
             }
             ArchiveEvent::Disturbed(..)
             | ArchiveEvent::Acknowledged(_)
@@ -154,7 +160,10 @@ impl Process {
                 revisions: (revision, None),
                 ..Generation::default()
             }),
-            Notice::Completed(_) => self.close(self.generations.len() - 1, self.position.1),
+            Notice::Completed(_) => {
+                self.may_back_off = false;
+                self.close(self.generations.len() - 1, self.position.1);
+            }
             Notice::Overflowed(revision) => {
                 self.close(self.generations.len(), revision);
                 let (bytes, limit) = (self.unacknowledged_bytes(), config.buffer_bytes);
@@ -166,6 +175,7 @@ impl Process {
                 }
             }
             Notice::Stalled(id) | Notice::NearQuota(id) | Notice::Replaced(id) => {
+                self.may_back_off = true;
                 let base = self.generations.pop().expect("a generation has started");
                 if let Some(what) = self.missing_cause(notice, &base, now) {
                     return Err(format!("abandons the base of generation {id}, although {what}"));

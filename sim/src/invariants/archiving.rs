@@ -90,7 +90,7 @@ impl Member {
                 return Err(format!("reports a fault that did not happen: {notice}"));
             }
             ArchiveEvent::Disturbed(Lane::Retention, until) => {
-                self.retention_disturbed = until.max(self.retention_disturbed)
+                self.retention_disturbed = until.max(self.retention_disturbed);
             }
             ArchiveEvent::Disturbed(lane, until) => {
                 self.disturbed = self.disturbed.max(until);

@@ -73,9 +73,10 @@ fn mismatch(
     request: &dyn Debug,
 ) -> Option<String> {
     match (permitted, denied) {
-        (true, Some(reason)) => {
-            Some(format!("{} would be permitted although {reason}", wording::brief(request)))
-        }
+        (true, Some(reason)) => Some(format!(
+            "a request would be permitted although {reason}: {}",
+            wording::brief(request)
+        )),
         (false, None) => {
             Some(format!("{user} would be denied a permitted request: {}", wording::brief(request)))
         }

@@ -87,8 +87,9 @@ impl ElectionObservers {
             {
                 let led = |(since, other): &(i64, KeyValue)| since <= revision && other == leader;
                 if !leaders.iter().any(led) {
+                    let leader = describe(leader);
                     let message = format!(
-                        "observer {observer} received the wrong leader {leader:?} at revision \
+                        "observer {observer} received the wrong leader {leader} at revision \
                          {revision}; expected a candidate that was the oldest by then"
                     );
                     return Violation::of(Invariant::TrueLeader, message);
@@ -192,9 +193,9 @@ impl LockCalls {
         if !is_new || skips {
             let reason =
                 if skips { "but missed the previous value" } else { "twice or out of order" };
-            let message = format!(
-                "observer {observer} received {leader:?} {reason}; expected each value once"
-            );
+            let leader = describe(&leader);
+            let message =
+                format!("observer {observer} received {leader} {reason}; expected each value once");
             cluster.fail(Violation::new(Invariant::TrueLeader, message));
         }
         self.observers.observations.push(Observation { observer, revision, leader });
@@ -225,4 +226,8 @@ fn leaders(name: &[u8], history: &AppliedHistory) -> Vec<(i64, KeyValue)> {
 
 fn election_name(observer: usize) -> &'static [u8] {
     NAMES[observer % NAMES.len()]
+}
+
+fn describe(leader: &KeyValue) -> String {
+    format!("{}={} of revision {}", leader.key, leader.value, leader.mod_revision.0)
 }
