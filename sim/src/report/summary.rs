@@ -139,7 +139,11 @@ fn scenario(failure: &WorldFailure) -> (String, &[String]) {
         SmallWorld::Startup => {
             (steps.iter().take_while(|it| Event::parse(it).is_none()).count(), ", ")
         }
-        SmallWorld::Model(_) => (SCENARIO_STEPS.min(steps.len().div_ceil(2)), "\n"),
+        SmallWorld::Model(_) => {
+            let first = SCENARIO_STEPS.min(steps.len().div_ceil(2));
+            let nodes = steps[first..].iter().take_while(|it| it.contains(" starts: ")).count();
+            (first + nodes, "\n")
+        }
     };
     let (scenario, rest) = steps.split_at(length);
     (scenario.join(separator).trim_start_matches(NEW_RUN).to_owned(), rest)
