@@ -9,7 +9,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{FaultKind, Files, Target, Trigger};
+use crate::plan::types::{FaultKind, Files, Plan, Target, Trigger};
 
 /// How many runs in a million have such faults.
 const SHARE_PPM: u32 = 60_000;
@@ -52,5 +52,19 @@ impl PlanBuilder {
         let partition = Self::full_partition(target);
         self.add(Trigger::At(at - MILLI), 600 * MILLI, partition);
         self.add(Trigger::At(at + 200 * MILLI), 100 * MILLI, FaultKind::Crash(target));
+    }
+}
+
+impl Plan {
+    /// Takes a copy earlier if the run would end before it is restored.
+    pub(super) fn with_timely_copies(mut self) -> Self {
+        let duration = self.settings.duration;
+        for fault in self.faults.iter_mut().filter(|it| matches!(it.what, FaultKind::OldCopy(_))) {
+            if matches!(fault.when, Trigger::At(at) if at + fault.lasts >= duration) {
+                (fault.when, fault.lasts) = (Trigger::At(SECOND), fault.lasts.min(duration / 3));
+                fault.lasts -= fault.lasts % MILLI;
+            }
+        }
+        self
     }
 }

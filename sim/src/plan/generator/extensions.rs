@@ -18,6 +18,7 @@ impl Plan {
     pub(super) fn with_latest_extensions(self, density: Density) -> Self {
         self.with_small_responses()
             .with_raft_switches()
+            .with_timely_copies()
             .with_slow_leaders(density)
             .with_stalled_clients(density)
     }
