@@ -78,7 +78,7 @@ fn lessons_are_done_by_clicks() {
     assert!(broken.starts_with("Violation of"), "a lock without fencing: {broken}");
     let found = results["bug"]["verdict"].as_str().unwrap_or_default();
     // Two checkers detect it. Which one reports first depends on the browser's frame timing.
-    let prefixes = ["Violation of linearizability", "Violation of an answer holds"];
+    let prefixes = ["Violation of linearizability", "Violation of accurate responses"];
     assert!(prefixes.iter().any(|prefix| found.starts_with(prefix)), "a planted bug: {found}");
     assert!(results["bug"]["now"].as_f64().is_some_and(|now| now < 20e6), "the page stops at once");
     assert_eq!(results["undo"], 1);

@@ -422,12 +422,19 @@ impl Counter {
 }
 
 /// The value of each counter.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Eq, Debug)]
 pub struct Counters {
     counts: [u64; Counter::ALL.len()],
     /// After a merge, the number of runs in which each counter was not zero.
     runs: [u64; Counter::ALL.len()],
     pub(crate) overlaps: Overlaps,
+}
+
+/// Equal counts are equal however they were merged.
+impl PartialEq for Counters {
+    fn eq(&self, other: &Self) -> bool {
+        (self.counts, &self.overlaps) == (other.counts, &other.overlaps)
+    }
 }
 
 impl Default for Counters {

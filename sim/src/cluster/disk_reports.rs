@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::member::{DiskReport, SpaceState};
-use quorate_core::types::{NodeId, Ticks};
+use quorate_core::types::{Index, NodeId, Ticks};
 
 use super::hooks::Hooks;
 use super::member_time::MemberTime;
@@ -34,6 +34,9 @@ pub struct Facts {
     /// Its [spare bytes](disk_space::spare), or `None` if its release predates reports.
     pub spare: Option<u64>,
     pub hears_quorum_with_space: bool,
+    /// Its last log index, and the last one that the recipient had reported to it.
+    pub last: Index,
+    pub recipient_last: Index,
 }
 
 #[derive(Debug)]
@@ -125,11 +128,15 @@ fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
         sent: cluster.now,
         spare: has_reports.then(|| disk_space::spare(cluster, member)),
         hears_quorum_with_space: running.disks.hears_quorum_with_space,
+        last: running.view.last.index,
+        recipient_last: Index(0),
     };
     for peer in (0..cluster.hosts.len()).filter(|peer| *peer != member) {
         let sender = cluster.hosts[member].as_running().filter(|_| has_reports);
         let report =
             sender.map(|it| DiskReport::decode(&it.consensus.disk_report(id(peer)).encode()));
+        let theirs = sender.and_then(|it| it.disks.delivered.get(&id(peer)));
+        let facts = theirs.map_or(facts, |(it, _)| Facts { recipient_last: it.last, ..facts });
         if links::has_live_route(cluster, member, peer)
             && let Some(arrival) = cluster.network.report_arrival(cluster.now, member, peer)
             && let Some(running) = cluster.hosts[peer].running()

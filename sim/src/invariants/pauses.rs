@@ -4,22 +4,30 @@
 //! delivered report. `isolation.rs` checks when a full member must pause.
 
 use quorate_core::member::{DiskOutput, SpaceState};
+use quorate_core::wal::Write;
 
 use crate::base::ids::id;
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::disk_reports::Facts;
 use crate::cluster::disk_space::{self, AMPLE};
 use crate::cluster::{Cluster, Name, disk_reports};
 
+/// An entry is written to the WAL, to the backend's journal and to a table, with its framing.
+const COPIES: u64 = 3;
+const ENTRY_OVERHEAD: u64 = 256;
+
 pub struct Pauses {
+    /// The disk space that the largest entry of each index needs.
+    entry_bytes: Vec<u64>,
     /// Whether each process has reached its reserve, and has not had ample space since.
     is_full: Vec<bool>,
 }
 
 impl Pauses {
     pub fn new(machines: usize) -> Self {
-        Self { is_full: vec![false; machines] }
+        Self { entry_bytes: Vec::new(), is_full: vec![false; machines] }
     }
 }
 
@@ -29,12 +37,27 @@ impl Checker for Pauses {
         Ok(())
     }
 
+    fn before_write(&mut self, _: &Cluster, _: usize, write: &Write) -> Check {
+        for entry in &write.entries {
+            let (index, all) = (entry.index.0 as usize, &mut self.entry_bytes);
+            all.resize(all.len().max(index + 1), 0);
+            all[index] = all[index].max(COPIES * (entry.command.len() as u64 + ENTRY_OVERHEAD));
+        }
+        Ok(())
+    }
+
     fn on_disks(&mut self, cluster: &Cluster, member: usize, output: &DiskOutput) -> Check {
         let (spare, is_full) = (disk_space::spare(cluster, member), &mut self.is_full[member]);
         *is_full = spare == 0 || (*is_full && spare < AMPLE);
-        contradiction(cluster, member, output.state, *is_full).map_or(Ok(()), |what| {
-            Violation::of(Invariant::Isolation, format!("{} {what}", Name(member)))
-        })
+        let backlog_fits = |leader: Facts| {
+            let [data, wal] = disk_space::file_systems(cluster, member);
+            let backlog = self.entry_bytes.iter().skip(leader.recipient_last.0 as usize + 1);
+            backlog.sum::<u64>() <= data.measured.free.min(wal.measured.free)
+        };
+        contradiction(cluster, member, output.state, *is_full, backlog_fits)
+            .map_or(Ok(()), |what| {
+                Violation::of(Invariant::Isolation, format!("{} {what}", Name(member)))
+            })
     }
 }
 
@@ -43,6 +66,7 @@ fn contradiction(
     member: usize,
     state: SpaceState,
     is_full: bool,
+    backlog_fits: impl Fn(Facts) -> bool,
 ) -> Option<&'static str> {
     let running = cluster.hosts[member].as_running()?;
     let (disks, voters) = (&running.disks, running.consensus.configuration());
@@ -64,7 +88,7 @@ fn contradiction(
         }
         SpaceState::Paused => {
             let is_spared = leader.map_or(disks.hears_quorum_with_space, |leader| {
-                recent(leader).is_some_and(|it| it.hears_quorum_with_space)
+                recent(leader).is_some_and(|it| it.hears_quorum_with_space || !backlog_fits(it))
             });
             (!is_spared).then_some("pauses appends, although no leader reaches a quorum with space")
         }
