@@ -60,9 +60,12 @@ impl Plan {
     pub(super) fn with_timely_copies(mut self) -> Self {
         let duration = self.settings.duration;
         for fault in self.faults.iter_mut().filter(|it| matches!(it.what, FaultKind::OldCopy(_))) {
-            if matches!(fault.when, Trigger::At(at) if at + fault.lasts >= duration) {
-                (fault.when, fault.lasts) = (Trigger::At(SECOND), fault.lasts.min(duration / 3));
-                fault.lasts -= fault.lasts % MILLI;
+            let is_late = matches!(fault.when, Trigger::At(at) if at + fault.lasts >= duration);
+            let lasts = fault.lasts.min(2 * SECOND);
+            let at = duration.saturating_sub(lasts + 100 * MILLI);
+            // Any earlier, the cluster may still be bootstrapping.
+            if is_late && at >= 3 * SECOND {
+                (fault.when, fault.lasts) = (Trigger::At(at), lasts);
             }
         }
         self
