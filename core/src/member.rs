@@ -59,6 +59,7 @@ pub use admission::FORWARDS;
 pub use batching::{Batcher, Urgency, Wait};
 use disks::DiskMonitor;
 pub use disks::{DiskOutput, DiskReport, RESUME_BYTES, SpaceState};
+pub(crate) use inbox::load;
 pub use inbox::{Dropped, INBOX_BYTES, Inbox};
 pub use interface::{Input, Output};
 use lease::Leases;
@@ -78,7 +79,7 @@ const MAX_UNAPPLIED: u64 = 5000;
 /// Back-pressure: bytes that wait for a quorum.
 const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
 /// The retry interval for requests to the leader. ReadIndex retries start sooner (KV-21).
-const RETRY_INTERVAL: Ticks = Ticks::from_millis(500);
+pub(crate) const RETRY_INTERVAL: Ticks = Ticks::from_millis(500);
 
 /// A member's identity, timing and limits.
 #[derive(Clone, Copy, Debug)]
@@ -146,11 +147,15 @@ pub struct Member {
     replies: Vec<Output>,
 }
 
+pub(crate) fn request_timeout(election: Ticks) -> Ticks {
+    Ticks(Ticks::from_millis(5000).0 + 2 * election.0)
+}
+
 impl Config {
     /// Returns the request timeout: 5 s plus two election timeouts (KV-36).
     #[must_use]
     pub fn request_timeout(&self) -> Ticks {
-        Ticks(Ticks::from_millis(5000).0 + 2 * self.election.0)
+        request_timeout(self.election)
     }
 
     /// Returns the minimum lease TTL: 1.5 election timeouts, because a shorter lease could expire

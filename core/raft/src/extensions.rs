@@ -9,6 +9,7 @@ mod removal;
 mod retention;
 mod stall_detection;
 mod transfer;
+mod transit;
 
 pub(crate) use backpressure::Backpressure;
 pub use check_quorum::Activity;
@@ -20,3 +21,4 @@ pub(crate) use removal::Removal;
 pub(crate) use retention::Retention;
 pub(crate) use stall_detection::StallDetector;
 pub(crate) use transfer::Transfer;
+pub use transit::Transit;

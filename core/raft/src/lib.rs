@@ -25,7 +25,7 @@ mod types;
 pub use config::{Config, Elections, InitialState, Limits};
 pub use entry::{Entry, LogEntry, Payload};
 pub use error::{ProposeError, StartError};
-pub use extensions::Activity;
+pub use extensions::{Activity, Transit};
 pub use log::Log;
 pub use membership::{Membership, Quorum, majority, majority_value};
 pub use message::{AppendEntries, Envelope, Message};

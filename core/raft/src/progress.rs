@@ -11,13 +11,14 @@
 //!
 //! An unacknowledged request may be lost or merely slow, and resending its entries would congest a
 //! slow link further. So the leader *polls* with an empty AppendEntries, and resends entries only if
-//! the follower rejects that or stays silent for an election timeout.
+//! the follower rejects that or stays silent for an election timeout. Neither happens while the
+//! transport reports that they are still in transit.
 //!
 //! Invariant: `match_index < next_index`, however responses are delayed or duplicated.
 
 use alloc::vec::Vec;
 
-use crate::extensions::{Activity, Inflights};
+use crate::extensions::{Activity, Inflights, Transit};
 use crate::snapshot::{CatchUp, SnapshotStream};
 use crate::{AppendEntries, Config, Index, Limits, Log, LogEntry, Ticks};
 
@@ -42,6 +43,7 @@ pub struct Progress {
     pub(crate) read_round: u64,
     pub(crate) activity: Activity,
     pub(crate) catch_up: CatchUp,
+    pub(crate) transit: Option<Transit>,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +70,7 @@ impl Progress {
             read_round: 0,
             activity: Activity::new(),
             catch_up: CatchUp::default(),
+            transit: None,
         }
     }
 
@@ -176,7 +179,9 @@ impl Progress {
         let (interval, timeout) = (config.heartbeat_interval, config.retry_timeout());
         self.retry_elapsed.0 += 1;
         self.catch_up.tick();
+        let is_in_transit = self.is_in_transit();
         match &mut self.mode {
+            Mode::Probe { .. } | Mode::Replicate if is_in_transit => {}
             Mode::Probe { awaiting_response: true } if self.retry_elapsed >= interval => {
                 self.mode = Mode::Probe { awaiting_response: false };
                 self.should_poll = true;
@@ -188,6 +193,7 @@ impl Progress {
             }
             Mode::Probe { .. } | Mode::Replicate => {}
             Mode::Snapshot(stream) => {
+                stream.transit = self.transit;
                 if stream.tick(log_grew).is_break() {
                     self.abort_snapshot();
                 }
@@ -197,7 +203,11 @@ impl Progress {
 
     /// Treats everything in flight as lost, after an election timeout without a response.
     pub(crate) fn time_out(&mut self) {
-        self.catch_up.stop();
+        if self.transit.is_none() {
+            self.catch_up.stop();
+        } else if self.is_in_transit() || self.snapshot().is_some() {
+            return; // The transport will resume.
+        }
         if !self.is_probing() {
             self.become_probe(self.match_index.next());
         }
@@ -235,6 +245,10 @@ impl Progress {
         self.inflights.clear();
         self.reset_retry_timer();
         self.assert_invariant();
+    }
+
+    fn is_in_transit(&self) -> bool {
+        self.transit.is_some_and(|transit| transit.is_sending)
     }
 
     fn is_probing(&self) -> bool {

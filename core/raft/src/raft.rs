@@ -20,7 +20,7 @@ use crate::snapshot::{SnapshotReceiver, SnapshotSender};
 use crate::{
     Chunk, ChunkOutcome, Config, Elections, Entry, HardState, IncomingId, Index, InitialState,
     Limits, LogEntry, LogId, Message, Node, NodeId, OutgoingId, Output, ProposeError, Quorum,
-    ReadId, StartError, Ticks, Write,
+    ReadId, StartError, Ticks, Transit, Write,
 };
 
 /// One Raft server, without I/O. The [crate documentation](crate) shows how to drive it.
@@ -395,6 +395,24 @@ impl<E: LogEntry, M> Raft<E, M> {
         if let Some(progress) = self.node.role.progress_mut(id) {
             progress.catch_up.cancel_backoff();
         }
+    }
+
+    /// Sends follower `id` a snapshot instead of the entries that it lacks, if one can start now.
+    #[doc(hidden)]
+    pub fn request_snapshot(&mut self, id: NodeId) {
+        if let Some(progress) = self.node.role.progress_mut(id) {
+            progress.catch_up.is_requested = true;
+        }
+    }
+
+    /// Reports the state of the transport to `id`, before each tick.
+    #[doc(hidden)]
+    pub fn report_transit(&mut self, id: NodeId, transit: Option<Transit>) {
+        if let Some(progress) = self.node.role.progress_mut(id) {
+            progress.transit = transit;
+        }
+        self.sender.report_transit(id, transit);
+        self.receiver.report_transit(id, transit);
     }
 
     /// Reports a lost connection. The follower counts as inactive until it responds again.

@@ -15,6 +15,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::link::TimeoutScale;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
@@ -135,6 +136,14 @@ impl Connections {
     #[must_use]
     pub fn of_members(share: usize, _: Option<Bug>) -> Self {
         Self { timeout: Some(HANDSHAKE_TIMEOUT), ..Self::of_clients(share) }
+    }
+
+    /// Lengthens the waits for peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
+        self.timeout = self.timeout.map(|timeout| scale.ticks(timeout));
+        self
     }
 
     /// Admits a connection if there is capacity, or if another can be evicted. Each admitted

@@ -1,6 +1,6 @@
 //! Tracks whether each direction of a peer connection works.
 
-use super::{CONFIRMATION_TIMEOUT, ConnectionId, TWO_WAY};
+use super::{CONFIRMATION_TIMEOUT, ConnectionId, TWO_WAY, TimeoutScale};
 use crate::types::Ticks;
 
 /// A connection that closes sooner than this is treated as a failed dial attempt.
@@ -68,9 +68,9 @@ impl Connection {
 
     /// Whether the peer has recently confirmed delivery. This is assumed if its protocol has no
     /// heartbeats.
-    pub fn is_confirmed(&self, now: Ticks) -> bool {
-        self.has_received()
-            && (!self.has_heartbeats() || now.0 - self.last_confirmed.0 < CONFIRMATION_TIMEOUT.0)
+    pub fn is_confirmed(&self, now: Ticks, scale: TimeoutScale) -> bool {
+        let timeout = scale.ticks(CONFIRMATION_TIMEOUT);
+        self.has_received() && (!self.has_heartbeats() || now.0 - self.last_confirmed.0 < timeout.0)
     }
 
     pub fn is_stable(&self, now: Ticks) -> bool {

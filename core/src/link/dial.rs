@@ -34,6 +34,9 @@ pub(super) struct Dialler {
     refused: Range<u64>,
     backoff: Ticks,
     pub is_prompt: bool,
+    pub handshake_timeout: Ticks,
+    /// Whether the peer has responded since the last failure. A dead connection can stay open.
+    has_responded: bool,
     /// The last reported failure for each address. Cleared once a connection is stable.
     reported: BTreeMap<usize, String>,
 }
@@ -44,10 +47,6 @@ enum Phase {
     Backoff(Ticks),
     /// An attempt is in progress. Holds the time at which it connected, if it has.
     Dialing(Option<Ticks>),
-}
-
-pub(super) fn handshake_timeout_reason() -> String {
-    format!("no handshake response within {} s", HANDSHAKE_TIMEOUT.0 / 100)
 }
 
 impl Dialler {
@@ -61,6 +60,8 @@ impl Dialler {
             phase,
             backoff,
             is_prompt: false,
+            handshake_timeout: HANDSHAKE_TIMEOUT,
+            has_responded: false,
             reported: BTreeMap::new(),
         }
     }
@@ -81,7 +82,7 @@ impl Dialler {
     pub fn due(&self) -> Option<Ticks> {
         match self.phase {
             Phase::Backoff(until) => (self.addresses > 0).then_some(until),
-            Phase::Dialing(reached) => reached.map(|at| Ticks(at.0 + HANDSHAKE_TIMEOUT.0)),
+            Phase::Dialing(reached) => reached.map(|at| Ticks(at.0 + self.handshake_timeout.0)),
         }
     }
 
@@ -106,26 +107,37 @@ impl Dialler {
 
     /// Returns the current attempt if its handshake has timed out.
     pub fn overdue(&self, now: Ticks) -> Option<u64> {
-        let late =
-            matches!(self.phase, Phase::Dialing(Some(at)) if now.0 - at.0 >= HANDSHAKE_TIMEOUT.0);
+        let timeout = self.handshake_timeout;
+        let late = matches!(self.phase, Phase::Dialing(Some(at)) if now.0 - at.0 >= timeout.0);
         late.then_some(self.attempt)
+    }
+
+    pub fn timeout_reason(&self) -> String {
+        format!("no handshake response within {} s", self.handshake_timeout.0 / 100)
+    }
+
+    pub fn on_response(&mut self) {
+        self.has_responded = true;
     }
 
     /// Records a successful handshake. The next attempt still observes the backoff.
     pub fn on_dialled(&mut self, now: Ticks) {
+        self.on_response();
         self.phase = Phase::Backoff(Ticks(now.0 + self.backoff.0));
     }
 
     /// Resets the backoff once a connection is stable. Returns the event to log, if any.
     pub fn on_stable(&mut self) -> Option<LinkNotice> {
         self.backoff = PAUSES.0;
-        (!core::mem::take(&mut self.reported).is_empty()).then_some(LinkNotice::Reached)
+        let is_news = self.has_responded && !core::mem::take(&mut self.reported).is_empty();
+        is_news.then_some(LinkNotice::Reached)
     }
 
     /// Records that an attempt failed, or that its connection closed early. Returns the address and
     /// reason, unless they were already reported.
     pub fn fail(&mut self, now: Ticks, reason: String) -> Option<(usize, String)> {
         let address = self.address;
+        self.has_responded = false;
         self.address = (address + 1) % self.addresses.max(1);
         self.back_off(now);
         let before = self.reported.insert(address, reason.clone());

@@ -28,8 +28,11 @@
 //! - While no dialed connection works, the member redials at most [`PAUSES`]`.1` after the last
 //!   attempt.
 
+#[doc(hidden)] // Public for the server and the simulator.
+pub mod bulk;
 mod connection;
 mod dial;
+mod timeout_scale;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -42,16 +45,20 @@ use crate::planted::Bug;
 use crate::types::Ticks;
 
 pub use self::dial::{HANDSHAKE_TIMEOUT, PAUSES};
+pub use self::timeout_scale::TimeoutScale;
 pub use crate::compat::renamed::link::*;
 
 /// The supported peer protocol versions. Two members use the newest that both support.
-pub const PROTOCOLS: RangeInclusive<u64> = 2..=DISK_REPORTS;
+pub const PROTOCOLS: RangeInclusive<u64> = 2..=FRAGMENTS;
 /// The first protocol version with bidirectional connections and heartbeats.
 pub const TWO_WAY: u64 = 3;
 /// The first protocol version with latency probes.
 pub const PROBES: u64 = 4;
 /// The first protocol version with [disk reports](crate::member::DiskReport).
 pub const DISK_REPORTS: u64 = 5;
+/// The first protocol version with checksums, and with fragments for bulk messages.
+#[doc(hidden)]
+pub const FRAGMENTS: u64 = 6;
 /// Whether a member with this protocol version can apply auth commands. An older release can never
 /// get past such an entry, so none may be proposed while it is a member.
 #[must_use]
@@ -157,6 +164,7 @@ pub enum LinkNotice {
 #[derive(Debug)]
 pub struct Link {
     now: Ticks,
+    scale: TimeoutScale,
     dialler: Dialler,
     open: Vec<Connection>,
     route: Option<ConnectionId>,
@@ -174,6 +182,7 @@ impl Link {
     pub fn new(addresses: usize, _: Option<Bug>) -> Self {
         Self {
             now: Ticks(0),
+            scale: TimeoutScale::default(),
             dialler: Dialler::new(addresses),
             open: Vec::new(),
             route: None,
@@ -188,6 +197,15 @@ impl Link {
     #[must_use]
     pub fn with_prompt_redial(mut self) -> Self {
         self.dialler.is_prompt = true;
+        self
+    }
+
+    /// Lengthens the waits for peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
+        self.scale = scale;
+        self.dialler.handshake_timeout = scale.ticks(HANDSHAKE_TIMEOUT);
         self
     }
 
@@ -250,7 +268,7 @@ impl Link {
         }
         if let Some(attempt) = self.dialler.overdue(self.now) {
             out.push(Output::Close(ConnectionId::Dialled(attempt)));
-            self.fail(dial::handshake_timeout_reason(), out);
+            self.fail(self.dialler.timeout_reason(), out);
         }
         if !self.is_reached() {
             out.extend(self.dialler.dial(self.now));
@@ -260,7 +278,7 @@ impl Link {
     /// Whether an outbound connection has confirmed delivery.
     #[must_use]
     pub fn is_reached(&self) -> bool {
-        self.open.iter().any(|conn| conn.is_dialled() && conn.is_confirmed(self.now))
+        self.open.iter().any(|conn| conn.is_dialled() && conn.is_confirmed(self.now, self.scale))
     }
 
     fn send_heartbeats(&mut self, out: &mut Vec<Output>) {
@@ -285,7 +303,7 @@ impl Link {
             self.one_way_since = Some(self.now);
         } else if self
             .one_way_since
-            .is_some_and(|since| self.now.0 - since.0 >= DIAL_BACK_TIMEOUT.0)
+            .is_some_and(|since| self.now.0 - since.0 >= self.scale.ticks(DIAL_BACK_TIMEOUT).0)
         {
             self.one_way_since = None;
             out.push(Output::Tell(LinkNotice::OneWay));
@@ -333,6 +351,9 @@ impl Link {
         }
         let ours = |conn: &&mut Connection| beat.heard.contains(&conn.local_id());
         self.open.iter_mut().filter(ours).for_each(|conn| conn.on_confirmed(now));
+        if self.open.iter_mut().any(|conn| conn.is_dialled() && ours(&conn)) {
+            self.dialler.on_response();
+        }
     }
 
     fn on_broken(&mut self, id: ConnectionId, reason: String, out: &mut Vec<Output>) {
@@ -371,8 +392,9 @@ impl Link {
     /// Closes connections that were replaced, once they carry no more messages.
     fn close_replaced(&mut self, out: &mut Vec<Output>) {
         let newer = |conn: &Connection| self.open.iter().filter(|it| it.replaces(conn)).count();
-        let drained =
-            |conn: &Connection| !conn.has_heartbeats() || conn.is_silent(self.now, DRAIN_TIMEOUT);
+        let drained = |conn: &Connection| {
+            !conn.has_heartbeats() || conn.is_silent(self.now, self.scale.ticks(DRAIN_TIMEOUT))
+        };
         // In each direction, one replaced connection may keep draining.
         let is_obsolete = |conn: &&Connection| newer(conn) > 1 || newer(conn) == 1 && drained(conn);
         let obsolete: Vec<_> = self.open.iter().filter(is_obsolete).map(|conn| conn.id).collect();
@@ -383,7 +405,7 @@ impl Link {
     /// Prefers connections that work, then those that this member has dialled, then the newest.
     fn choose_route(&mut self, out: &mut Vec<Output>) {
         let usable = self.open.iter().filter(|conn| conn.can_send());
-        let rank = |conn: &&Connection| (conn.is_confirmed(self.now), conn.id);
+        let rank = |conn: &&Connection| (conn.is_confirmed(self.now, self.scale), conn.id);
         let best = usable.max_by_key(rank).map(|conn| conn.id);
         if best != self.route {
             self.route = best;
@@ -393,7 +415,7 @@ impl Link {
 
     fn check_invariants(&self) {
         assert!(self.open.len() <= MAX_CONNECTIONS, "too many connections: {:?}", self.open);
-        let heard = |conn: &&Connection| conn.can_send() && conn.is_confirmed(self.now);
+        let heard = |conn: &&Connection| conn.can_send() && conn.is_confirmed(self.now, self.scale);
         let mut heard = self.open.iter().filter(heard).map(|conn| Some(conn.id)).peekable();
         let reliable = heard.peek().is_none() || heard.any(|conn| conn == self.route);
         assert!(reliable, "unconfirmed route: {:?} of {:?}", self.route, self.open);

@@ -14,6 +14,7 @@
 use alloc::vec::Vec;
 
 use super::{DiskOutput, DiskReport, Input, Member, Output};
+use crate::link::bulk::ChannelStatus;
 use crate::quorum::Configuration;
 use crate::raft::{self, Entry, Envelope, View};
 use crate::request::RequestOutcome;
@@ -93,6 +94,14 @@ impl Consensus {
     /// Passes on a peer's report. `None` means that its release predates reports.
     pub fn report_peer_disks(&mut self, peer: NodeId, report: Option<DiskReport>) {
         self.member.disks.on_report(&mut self.member.raft, peer, report);
+    }
+
+    /// Reports the state of the bulk channel to `peer`. Call it before each drain that has a tick.
+    #[doc(hidden)]
+    pub fn report_channel(&mut self, peer: NodeId, status: ChannelStatus) {
+        let Member { raft, resends, .. } = &mut self.member;
+        raft.report_transit(peer, status.transit);
+        resends.is_congested |= status.is_congested && raft.leader_id() == Some(peer);
     }
 
     /// See [`Member::report_down`].

@@ -80,7 +80,7 @@ impl Load {
     }
 }
 
-fn load(envelope: &Envelope) -> Load {
+pub(crate) fn load(envelope: &Envelope) -> Load {
     let payload = match &envelope.message {
         Message::Append { entries, .. } => {
             entries.iter().map(|entry| size_of::<Entry>() + entry.command.len()).sum()

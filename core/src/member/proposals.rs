@@ -17,7 +17,8 @@
 //! A forward can also be lost without a leader change, if a connection closes or an inbox is full.
 //! Resending is safe, because the leader admits each ID once. The leader may just be overloaded, so
 //! resends back off and share a small bandwidth budget. A command larger than [`MAX_RESEND_BYTES`]
-//! is sent only once.
+//! is sent only once. Nothing is resent while the link to the leader is congested, because the
+//! command or its entry is then probably still in transit.
 //!
 //! A new leader alone does not justify a retry, because it may have the old entry and commit it.
 //! Neither does a snapshot, which does not reveal the commands that it covers.
@@ -43,6 +44,8 @@ const MAX_RESEND_BYTES: usize = 2 << 20;
 pub struct ResendBudget {
     next_scan: Ticks,
     bytes: usize,
+    /// Whether the link to the leader was reported as congested for the next tick.
+    pub is_congested: bool,
 }
 
 /// A request that awaits its response.
@@ -122,6 +125,9 @@ impl Member {
         let Some(leader) = self.raft.leader_id().filter(|leader| *leader != self.raft.id()) else {
             return;
         };
+        if core::mem::take(&mut self.resends.is_congested) {
+            self.resends.next_scan = Ticks(now.0 + RETRY_INTERVAL.0);
+        }
         if now < self.resends.next_scan {
             return;
         }

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use super::status::{Ballot, Log, Stage, Status};
 use crate::api::etcdserverpb::Member;
+use crate::link::TimeoutScale;
 use crate::types::{NodeId, Ticks};
 
 /// How often a member exchanges its status with each peer. It also does so after each change.
@@ -41,6 +42,7 @@ pub struct Agreement {
     held: BTreeSet<u64>,
     /// The time since this member's status last changed.
     stalled: Ticks,
+    pub(super) scale: TimeoutScale,
 }
 
 impl Agreement {
@@ -48,7 +50,13 @@ impl Agreement {
     #[must_use]
     pub fn new(own: Status) -> Self {
         let held = own.choice.iter().chain([&own.log]).map(|log| log.owner).collect();
-        Self { own, peers: BTreeMap::new(), held, stalled: Ticks(0) }
+        Self {
+            own,
+            peers: BTreeMap::new(),
+            held,
+            stalled: Ticks(0),
+            scale: TimeoutScale::default(),
+        }
     }
 
     /// Returns the durable status, which may be sent to peers.
@@ -88,7 +96,7 @@ impl Agreement {
         self.stalled.0 = self.stalled.0.saturating_add(ticks.0);
         self.peers.retain(|_, (_, age)| {
             age.0 = age.0.saturating_add(ticks.0);
-            *age < PEER_TIMEOUT
+            *age < self.scale.ticks(PEER_TIMEOUT)
         });
     }
 
@@ -181,7 +189,7 @@ impl Agreement {
         let Some(best) = self.best_log_of_quorum(Status::has_offered) else { return false };
         let round = self.own.promised.round;
         let is_first = round == 0 && best.owner == self.own.log.owner;
-        is_first || self.stalled.0 >= BALLOT_TIMEOUT.0 * (round.min(9) + 1)
+        is_first || self.stalled.0 >= self.scale.ticks(BALLOT_TIMEOUT).0 * (round.min(9) + 1)
     }
 
     /// Returns the most up-to-date log in a group, if the group is a quorum according to that log.

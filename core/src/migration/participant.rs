@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use super::agreement::{Agreement, MAX_PEERS, Step};
 use super::status::{Log, Status};
 use crate::api::etcdserverpb::Member;
+use crate::link::TimeoutScale;
 use crate::types::{LogId, NodeId, Ticks};
 
 /// How long a silent peer can delay the conversion.
@@ -96,6 +97,18 @@ impl Participant {
             contacted: BTreeSet::new(),
             requests: BTreeMap::new(),
         }
+    }
+
+    /// Lengthens the waits for peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
+        self.agreement.scale = scale;
+        self
+    }
+
+    fn scaled(&self, timeout: Ticks) -> Ticks {
+        self.agreement.scale.ticks(timeout)
     }
 
     /// Returns the status to send to peers, or `None` until the data is converted or no longer
@@ -214,9 +227,15 @@ impl Participant {
         match (self.agreement.chosen(), self.phase) {
             (Some(log), _) if !log.reaches(self.committed) => Action::Diverged(log.clone()),
             (Some(_), _) | (None, Phase::Reporting) if self.may_agree() => self.agree(),
-            (None, Phase::Starting) if self.has_contacted_all(CONVERT_TIMEOUT) => Action::Convert,
-            (None, Phase::Blocked) if self.has_contacted_all(GIVE_UP_TIMEOUT) => Action::GiveUp,
-            (None, Phase::Following { without_quorum }) if without_quorum >= GIVE_UP_TIMEOUT => {
+            (None, Phase::Starting) if self.has_contacted_all(self.scaled(CONVERT_TIMEOUT)) => {
+                Action::Convert
+            }
+            (None, Phase::Blocked) if self.has_contacted_all(self.scaled(GIVE_UP_TIMEOUT)) => {
+                Action::GiveUp
+            }
+            (None, Phase::Following { without_quorum })
+                if without_quorum >= self.scaled(GIVE_UP_TIMEOUT) =>
+            {
                 Action::GiveUp
             }
             (_, Phase::Starting | Phase::Blocked | Phase::Following { .. } | Phase::Reporting) => {
@@ -266,7 +285,7 @@ impl Participant {
         let knows = |peer: &Status| {
             peer.decision().is_some() || self.requests.contains_key(&peer.identity().member)
         };
-        self.elapsed >= ANNOUNCE_TIMEOUT || self.agreement.fenced_peers().all(knows)
+        self.elapsed >= self.scaled(ANNOUNCE_TIMEOUT) || self.agreement.fenced_peers().all(knows)
     }
 
     fn enter(&mut self, phase: Phase) {

@@ -25,7 +25,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_raft::{ChunkOutcome, InitialState, Limits, ReadId};
+use quorate_raft::{ChunkOutcome, InitialState, Limits, ReadId, Transit};
 pub use quorate_raft::{Elections, Progress, RoleKind};
 
 pub use self::codec::{CodecError, MAX_CHUNK_BYTES};
@@ -157,6 +157,14 @@ impl Raft {
         has_caught_up(node: NodeId) -> bool;
         is_transferring() -> bool;
         best_successor(eligible: impl Fn(NodeId) -> bool) -> Option<NodeId>;
+    }
+
+    pub(crate) fn request_snapshot(&mut self, node: NodeId) {
+        self.0.request_snapshot(node);
+    }
+
+    pub(crate) fn report_transit(&mut self, node: NodeId, transit: Option<Transit>) {
+        self.0.report_transit(node, transit);
     }
 
     /// Whether a message is from another node to this one. Others must be dropped; they arrive when

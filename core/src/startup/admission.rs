@@ -24,6 +24,7 @@ use super::{
     Deferral, Input, Introduction, JoinReply, Newcomer, Output, PeerProcesses, Refusal, Rejection,
     Roster, Started, Status, Verdict, force, members,
 };
+use crate::link::TimeoutScale;
 use crate::planted::Bug;
 use crate::quorum::majority;
 use crate::store::Store;
@@ -66,6 +67,7 @@ pub enum HandshakeError {
 pub struct Admission {
     identity: Identity,
     state: AdmissionState,
+    listen: Ticks,
     roster: Roster,
     /// The roster as it is on disk.
     saved: Roster,
@@ -103,6 +105,7 @@ impl Admission {
         Self {
             identity,
             state,
+            listen: LISTEN,
             roster: started.roster.clone(),
             saved: started.roster.clone(),
             newcomer,
@@ -112,6 +115,18 @@ impl Admission {
             has_data: force::has_data(&started.wal),
             objectors: Some(BTreeSet::new()),
         }
+    }
+
+    /// Lengthens the waits for peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
+        self.listen = scale.ticks(LISTEN);
+        if let AdmissionState::Listening(left) = &mut self.state {
+            *left = self.listen;
+        }
+        self.newcomer.iter_mut().for_each(|newcomer| newcomer.set_timeouts(scale));
+        self
     }
 
     /// Whether the member takes part.
@@ -222,7 +237,7 @@ impl Admission {
     /// Handles a deferred handshake. A sole voter keeps listening, because the retry may reject it.
     pub fn on_deferred(&mut self) {
         if let AdmissionState::Listening(left) = &mut self.state {
-            *left = LISTEN;
+            *left = self.listen;
         }
     }
 

@@ -16,6 +16,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::{Known, Refusal};
+use crate::link::TimeoutScale;
 use crate::quorum::majority;
 use crate::types::{NodeId, Ticks};
 
@@ -32,6 +33,7 @@ pub struct Newcomer {
     quorum: usize,
     /// Whether this is an initial member, which may bootstrap the cluster.
     may_bootstrap: bool,
+    timeout: Ticks,
     verdict: Option<Verdict>,
 }
 
@@ -120,7 +122,8 @@ impl Newcomer {
     pub fn new(peers: impl IntoIterator<Item = NodeId>) -> Self {
         let peers: BTreeMap<_, _> = peers.into_iter().map(|id| (id, NEW_PEER)).collect();
         let quorum = majority(peers.len() + 1);
-        let mut newcomer = Self { peers, quorum, may_bootstrap: true, verdict: None };
+        let mut newcomer =
+            Self { peers, quorum, may_bootstrap: true, timeout: TIMEOUT, verdict: None };
         newcomer.verdict = newcomer.decide();
         newcomer
     }
@@ -129,7 +132,18 @@ impl Newcomer {
     /// [`Input::Voters`].
     #[must_use]
     pub fn added() -> Self {
-        Self { peers: BTreeMap::new(), quorum: 1, may_bootstrap: false, verdict: None }
+        Self {
+            peers: BTreeMap::new(),
+            quorum: 1,
+            may_bootstrap: false,
+            timeout: TIMEOUT,
+            verdict: None,
+        }
+    }
+
+    /// Allows for the three round trips of a request over TLS, each of half an election timeout.
+    pub(super) fn set_timeouts(&mut self, scale: TimeoutScale) {
+        self.timeout = scale.ticks(Ticks(2 * TIMEOUT.0));
     }
 
     /// Returns the verdict, if one has been reached.
@@ -182,7 +196,7 @@ impl Newcomer {
             peer.next = match peer.next {
                 Next::Ask(_) if left == Ticks(0) => {
                     out.push(Output::Ask(*id));
-                    Next::AwaitReply(TIMEOUT)
+                    Next::AwaitReply(self.timeout)
                 }
                 Next::Ask(_) => Next::Ask(left),
                 Next::AwaitReply(_) if left == Ticks(0) => {

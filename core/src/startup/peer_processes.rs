@@ -20,7 +20,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::{Introduction, Start, Started};
-use crate::link::ConnectionId;
+use crate::link::{ConnectionId, TimeoutScale};
 use crate::types::{NodeId, Ticks};
 
 /// How long a process may be silent. The link abandons a silent connection after the same time.
@@ -46,6 +46,7 @@ pub enum Deferral {
 #[derive(Debug, Default)]
 pub struct PeerProcesses {
     peers: BTreeMap<NodeId, Peer>,
+    scale: TimeoutScale,
 }
 
 #[derive(Debug, Default)]
@@ -85,7 +86,16 @@ impl PeerProcesses {
                 .iter()
                 .map(|member| (NodeId(member.id), Peer::default()))
                 .collect(),
+            scale: TimeoutScale::default(),
         }
+    }
+
+    /// Lengthens the waits for peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
+        self.scale = scale;
+        self
     }
 
     /// Advances the time of one peer.
@@ -170,7 +180,8 @@ impl PeerProcesses {
     /// Returns the process of `peer` that is connected and has not timed out.
     #[must_use]
     pub fn connected(&self, peer: NodeId) -> Option<Start> {
-        let peer = self.peers.get(&peer).filter(|peer| peer.silence < TIMEOUT.0)?;
+        let peer =
+            self.peers.get(&peer).filter(|peer| peer.silence < self.scale.ticks(TIMEOUT).0)?;
         peer.connections.values().next().copied()
     }
 
@@ -184,7 +195,11 @@ impl PeerProcesses {
         let Some(peer) = self.peers.get_mut(&from.member) else { return Ok(()) };
         let probe = peer.claims.remove(&from.start.token).unwrap_or(Probe::Due);
         let is_expected = recorded.map_or(!from.joined, |recorded| recorded == from.start);
-        if is_expected || !peer.may_run_beside(from.start, recorded.unwrap_or(from.start)) {
+        let is_silent = peer.silence >= self.scale.ticks(TIMEOUT).0;
+        if is_expected
+            || is_silent
+            || !peer.may_run_beside(from.start, recorded.unwrap_or(from.start))
+        {
             return Ok(());
         }
         if peer.claims.len() == MAX_CLAIMS {
@@ -208,7 +223,7 @@ impl Peer {
             Listener::Process(other) => other != new && other.directory == recorded.directory,
         };
         let is_connected = self.connections.values().any(|other| *other != new);
-        self.silence < TIMEOUT.0 && (is_connected || is_listening)
+        is_connected || is_listening
     }
 }
 

@@ -1,7 +1,7 @@
 //! Peer connections.
 
 use quorate_core::link::ConnectionId::{Accepted, Dialled};
-use quorate_core::link::{Input, Link, LinkNotice, Output, PAUSES, TWO_WAY};
+use quorate_core::link::{Input, Link, LinkNotice, Output, PAUSES, TWO_WAY, TimeoutScale};
 use quorate_core::types::Ticks;
 use quorate_testkit::link::{Rig, SECOND, closed, route, world};
 
@@ -274,4 +274,29 @@ fn a_peer_is_down_once_no_connection_is_open_and_all_its_addresses_refuse() {
     link.step(Input::Accepted(2, TWO_WAY), out);
     link.step(Input::Broken(Accepted(2), "closed".into()), out);
     assert_eq!([refuse(link), refuse(link)], [false, true], "the peer was up in between");
+}
+
+#[test]
+fn a_dead_connection_does_not_make_an_unreachable_peer_active() {
+    let mut rig = Rig::new();
+    let dialled = rig.dial(TWO_WAY);
+    rig.pass(4 * SECOND);
+    assert_eq!(notices(&rig.step(Input::Failed(2, "timed out".into()))).len(), 1);
+    assert!(notices(&rig.pass(2 * SECOND)).is_empty());
+    assert_eq!(notices(&rig.beat(dialled, &[dialled])), [&LinkNotice::Reached]);
+}
+
+#[test]
+fn the_handshake_timeout_grows_with_the_election_timeout_and_never_shrinks() {
+    for (election, seconds) in [(10, 3), (SECOND, 3), (10 * SECOND, 30)] {
+        let mut link = Link::new(1, None).with_timeouts(TimeoutScale::new(Ticks(election)));
+        let mut out = Vec::new();
+        link.step(Input::Tick(Ticks(1)), &mut out);
+        link.step(Input::Reached(1), &mut out);
+        let waited = (1..100).find(|_| {
+            link.step(Input::Tick(Ticks(SECOND)), &mut out);
+            !closed(&out).is_empty()
+        });
+        assert_eq!(waited, Some(seconds));
+    }
 }

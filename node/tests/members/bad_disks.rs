@@ -104,6 +104,27 @@ async fn a_full_disk_raises_an_alarm_only_when_no_quorum_has_space() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_paused_follower_restores_the_quorum_with_a_snapshot() {
+    if !can_mount("a_paused_follower_restores_the_quorum_with_a_snapshot") {
+        return;
+    }
+    let mut members = Server::cluster(3);
+    start_on_small_disk(&mut members[0]);
+    members[1..].iter_mut().for_each(Server::start);
+    members.iter().for_each(Server::wait_ready);
+    fill(&members[0]);
+    wait_for_log(&members[0], "paused appends");
+    let client = members[1].client().await;
+    for _ in 0..40 {
+        put_with_retry(&client, "key", &"x".repeat(500_000)).await;
+    }
+    assert_eq!(ctl(&[&members[1]], &["compaction", "--physical", "41"]).0, Some(0));
+    members[2].kill();
+    wait_for_log(&members[0], "requesting a snapshot instead");
+    put_with_retry(&client, "key", "written").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_slow_fsyncs_transfers_leadership() {
     if !can_run("a_leader_with_slow_fsyncs_transfers_leadership", &[["strace", "-V"]]) {
         return;

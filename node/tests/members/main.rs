@@ -130,6 +130,7 @@ mod secrets;
 mod shutdown;
 mod single;
 mod slow;
+mod slow_links;
 mod snapshot;
 mod sockets;
 mod split_brain;

@@ -96,7 +96,7 @@ async fn invalid_handshakes_are_rejected_with_a_reason() {
     assert_rejected(build(cluster ^ 1, from, to, protocol), "412", "cluster ID mismatch");
     assert_rejected(build(cluster, from, from, protocol), "412", "this is member ");
     assert_rejected(build(cluster, to, to, protocol), "412", &NodeId(to).to_string());
-    let older = "this member supports Quorate peer protocol 2 to 5, not 1";
+    let older = "this member supports Quorate peer protocol 2 to 6, not 1";
     assert_rejected(build(cluster, from, to, 1), "412", older);
     assert!(members[0].log().contains("cluster ID mismatch"));
 
@@ -178,7 +178,7 @@ async fn invalid_message_closes_the_stream_with_a_reason() {
 async fn member_responds_on_the_connection_that_its_peer_opened() {
     let (members, _, handshake) = without_one().await;
     let (mut stream, head) = handshake.send_with(&members[0].peer_url, "quorate-versions: 2-3\r\n");
-    assert!(head.to_lowercase().contains("quorate-versions: 2-5"), "{head}");
+    assert!(head.to_lowercase().contains("quorate-versions: 2-6"), "{head}");
     // Send a heartbeat frame with this side's ID for the connection.
     stream.write_all(&[&0x8000_0008_u32.to_be_bytes()[..], &[7; 8]].concat()).unwrap();
     let mut first = [0; 4];

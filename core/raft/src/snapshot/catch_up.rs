@@ -14,6 +14,8 @@ const MAX_DOUBLINGS: u32 = 5;
 pub(crate) struct CatchUp {
     /// The last transfer, if it succeeded.
     pub delivered: Option<OutgoingId>,
+    /// Whether the driver has requested a snapshot, although the log has the entries.
+    pub is_requested: bool,
     phase: Option<Phase>,
     rejections: u32,
     backoff: Ticks,

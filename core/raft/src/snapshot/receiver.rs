@@ -16,11 +16,11 @@
 
 use alloc::vec::Vec;
 
-use super::recovery::Recovery;
+use super::recovery::{Recovery, Retry};
 use crate::outbox::WaitFor;
 use crate::{
     Chunk, ChunkOutcome, IncomingId, LogEntry, LogId, Message, Node, NodeId, OutgoingId,
-    SnapshotTask, Term,
+    SnapshotTask, Term, Transit,
 };
 
 /// Receives and installs one snapshot at a time.
@@ -280,12 +280,30 @@ impl SnapshotReceiver {
     /// During recovery, requests a snapshot from the next node if the current one is silent.
     pub fn tick<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
         let Some(recovery) = &mut self.recovery else { return };
-        if recovery.tick(node.config.election_timeout, self.state != State::Idle) {
-            if let Some(source) = recovery.next_source() {
-                let request = Message::RecoveryRequest { min_index: node.log.base().index };
-                node.send(source, request, WaitFor::HardState);
-            }
+        let has_started = self.state != State::Idle;
+        let Some(retry) = recovery.tick(node.config.election_timeout, has_started) else { return };
+        let source = match retry {
+            Retry::SameSource => recovery.source(),
+            Retry::NextSource => recovery.next_source(),
+        };
+        if let Some(source) = source {
+            let request = Message::RecoveryRequest { min_index: node.log.base().index };
+            node.send(source, request, WaitFor::HardState);
+        }
+        if retry == Retry::NextSource {
             self.abort(node);
+        }
+    }
+
+    pub fn report_transit(&mut self, peer: NodeId, transit: Option<Transit>) {
+        let Some(recovery) = &mut self.recovery else { return };
+        // The leader's own transfer may have replaced the requested one.
+        let sender = match self.state {
+            State::Receiving(download) => Some(download.source.from),
+            State::Idle | State::Resetting { .. } | State::Installing(_) => recovery.source(),
+        };
+        if sender == Some(peer) {
+            recovery.transit = transit;
         }
     }
 

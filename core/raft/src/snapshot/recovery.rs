@@ -11,10 +11,18 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::{NodeId, Ticks};
+use crate::{NodeId, Ticks, Transit};
 
 /// Election timeouts without a chunk after which a transfer in progress is abandoned.
 const TRANSFER_TIMEOUTS: u64 = 10;
+
+/// What to do when no chunk has arrived in time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Retry {
+    /// Something large is arriving from the source. It may be the first chunk, or delay it.
+    SameSource,
+    NextSource,
+}
 
 /// Chooses the node to request a snapshot from.
 #[derive(Clone, Debug)]
@@ -24,11 +32,13 @@ pub(super) struct Recovery {
     source: Option<NodeId>,
     /// The time since the request or the latest chunk.
     elapsed: Ticks,
+    /// The transport to the source, as reported for the next tick.
+    pub transit: Option<Transit>,
 }
 
 impl Recovery {
     pub fn new(peers: Vec<NodeId>) -> Self {
-        Self { peers, excluded: BTreeSet::new(), source: None, elapsed: Ticks(0) }
+        Self { peers, excluded: BTreeSet::new(), source: None, elapsed: Ticks(0), transit: None }
     }
 
     pub fn source(&self) -> Option<NodeId> {
@@ -51,19 +61,24 @@ impl Recovery {
         self.elapsed = Ticks(0);
     }
 
-    /// Returns whether it is time to try the next source.
-    pub fn tick(&mut self, election_timeout: Ticks, is_receiving: bool) -> bool {
-        self.elapsed.0 += 1;
-        if is_receiving {
-            self.elapsed.0 > TRANSFER_TIMEOUTS * election_timeout.0
-        } else {
-            self.source.is_none() || self.elapsed > election_timeout
+    /// Returns whether it is time for another request.
+    pub fn tick(&mut self, election_timeout: Ticks, has_started: bool) -> Option<Retry> {
+        let transit = self.transit.take().unwrap_or_default();
+        if has_started && transit.is_stalled {
+            self.reset_timer();
         }
+        self.elapsed.0 += 1;
+        let timeouts = if has_started { TRANSFER_TIMEOUTS } else { 1 };
+        if self.elapsed.0 <= timeouts * election_timeout.0 && (has_started || self.source.is_some())
+        {
+            return None;
+        }
+        self.reset_timer();
+        Some(if transit.is_receiving { Retry::SameSource } else { Retry::NextSource })
     }
 
     /// Selects the next source in round-robin order.
     pub fn next_source(&mut self) -> Option<NodeId> {
-        self.reset_timer();
         let current = self.peers.iter().position(|id| Some(*id) == self.source);
         let (before, after) = self.peers.split_at(current.map_or(0, |position| position + 1));
         self.source = after.iter().chain(before).find(|id| !self.excluded.contains(id)).copied();

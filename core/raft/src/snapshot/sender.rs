@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use super::SnapshotStream;
 use crate::node::Role;
 use crate::outbox::WaitFor;
-use crate::{Chunk, Index, LogEntry, Message, Node, NodeId, OutgoingId, SnapshotTask};
+use crate::{Chunk, Index, LogEntry, Message, Node, NodeId, OutgoingId, SnapshotTask, Transit};
 
 /// Starts outgoing transfers, and tracks the snapshots that the driver holds for them.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,8 @@ impl SnapshotSender {
     pub fn send_snapshot<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, to: NodeId) {
         let Some(progress) = node.role.progress_mut(to) else { return };
         progress.probe_at_base(node.log.memory_base());
-        if progress.next_index <= node.log.memory_base()
+        let is_requested = core::mem::take(&mut progress.catch_up.is_requested);
+        if (progress.next_index <= node.log.memory_base() || is_requested)
             && progress.snapshot().is_none()
             && progress.activity.is_recent()
             && !progress.catch_up.is_backing_off()
@@ -131,6 +132,12 @@ impl SnapshotSender {
 
     pub fn abort_recoveries(&mut self, should_abort: impl Fn(&NodeId) -> bool) {
         self.recoveries.retain(|to, _| !should_abort(to));
+    }
+
+    pub fn report_transit(&mut self, peer: NodeId, transit: Option<Transit>) {
+        if let Some(stream) = self.recoveries.get_mut(&peer) {
+            stream.transit = transit;
+        }
     }
 
     pub fn tick(&mut self) {

@@ -7,12 +7,13 @@
 //!
 //! The pause between chunks leaves capacity for other traffic. It lasts one tick, or two while the
 //! leader is appending. It is skipped when the log has grown by more than half of the bytes sent,
-//! because a follower never catches up unless the snapshot outpaces the log.
+//! because a follower never catches up unless the snapshot outpaces the log. It is also skipped
+//! when the transport paces the chunks for a slow or distant link.
 
 use core::ops::ControlFlow;
 
 use super::window::ChunkWindow;
-use crate::{Chunk, Config, Index, OutgoingId};
+use crate::{Chunk, Config, Index, OutgoingId, Transit};
 
 /// One snapshot being sent to one node. A method returns `Break` if the transfer has failed.
 #[derive(Clone, Debug)]
@@ -24,6 +25,7 @@ pub(crate) struct SnapshotStream {
     window: ChunkWindow,
     skip_pauses: bool,
     max_timeouts: u64,
+    pub transit: Option<Transit>,
 }
 
 /// The state of the next chunk.
@@ -48,6 +50,7 @@ impl SnapshotStream {
             window: ChunkWindow::new(config.limits.max_inflight_chunks, config.retry_timeout()),
             skip_pauses: false,
             max_timeouts: config.limits.max_chunk_timeouts,
+            transit: None,
         }
     }
 
@@ -105,7 +108,7 @@ impl SnapshotStream {
         if offset < acknowledged && (offset == 0 || self.window.is_retransmitting()) {
             return ControlFlow::Break(());
         }
-        self.skip_pauses = log_bytes > self.bytes_read / 2;
+        self.skip_pauses = log_bytes > self.bytes_read / 2 || self.window.is_limited_by_link();
         self.window.acknowledge(offset);
         self.unblock();
         ControlFlow::Continue(())
@@ -116,7 +119,12 @@ impl SnapshotStream {
             self.stage =
                 if log_grew && !extended { Stage::Paused { extended: true } } else { Stage::Ready };
         }
-        self.window.tick();
+        self.window.is_paced = self.transit.is_some();
+        if self.transit.is_some_and(|transit| transit.is_sending || transit.is_stalled) {
+            self.window.age_chunks();
+        } else {
+            self.window.tick();
+        }
         if self.stage == Stage::Failed || self.window.has_waited(self.max_timeouts) {
             return ControlFlow::Break(());
         }

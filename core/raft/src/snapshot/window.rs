@@ -7,7 +7,8 @@
 //!
 //! As in TCP Vegas, round-trip times tell the two apart. A chunk sent alone gives the base time. The
 //! window doubles while pipelined chunks take about as long, and otherwise shrinks to what the link
-//! carries in one round trip.
+//! carries in one round trip. If the transport paces the chunks and sends heartbeats ahead of them,
+//! the window only grows, so that the link is never idle.
 //!
 //! The receiver drops chunks after a gap, so a timeout restarts from the oldest unacknowledged one.
 //! The first chunk always travels alone, so that no other chunk can overtake it.
@@ -37,6 +38,7 @@ pub(super) struct ChunkWindow {
     /// The value of `waited` at the latest retransmission.
     retransmitted_at: Option<u64>,
     timeout: u64,
+    pub is_paced: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +60,7 @@ impl ChunkWindow {
             last_wait: 0,
             retransmitted_at: None,
             timeout: timeout.0,
+            is_paced: false,
         }
     }
 
@@ -67,6 +70,10 @@ impl ChunkWindow {
 
     pub fn bytes(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.bytes.len()).sum()
+    }
+
+    pub fn is_limited_by_link(&self) -> bool {
+        self.is_paced && self.base_rtt > NEGLIGIBLE_RTT
     }
 
     pub fn is_retransmitting(&self) -> bool {
@@ -117,7 +124,9 @@ impl ChunkWindow {
         if depth == 1 || rtt < self.base_rtt {
             self.base_rtt = rtt;
         }
-        let size = if self.base_rtt <= NEGLIGIBLE_RTT || self.base_rtt >= self.timeout {
+        let size = if self.is_paced {
+            self.size as u64 + 1
+        } else if self.base_rtt <= NEGLIGIBLE_RTT || self.base_rtt >= self.timeout {
             1
         } else if rtt <= self.base_rtt + self.base_rtt / 4 + 1 {
             (2 * depth).max(self.size as u64)
@@ -127,12 +136,17 @@ impl ChunkWindow {
         self.size = (size as usize).clamp(1, self.max_size);
     }
 
+    /// Advances time, but not toward a timeout.
+    pub fn age_chunks(&mut self) {
+        self.in_flight.iter_mut().for_each(|chunk| chunk.age += 1);
+    }
+
     pub fn tick(&mut self) {
         if self.chunks.is_empty() {
             return; // The sender is waiting for its own driver, not for the receiver.
         }
         self.waited += 1;
-        self.in_flight.iter_mut().for_each(|chunk| chunk.age += 1);
+        self.age_chunks();
         // With a fixed timeout, duplicates would make a slow link slower with every chunk.
         let timeout = (2 * self.last_wait).clamp(self.timeout, 4 * self.timeout);
         if self.waited >= self.retransmitted_at.unwrap_or(0) + timeout {

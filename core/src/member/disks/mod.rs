@@ -6,7 +6,7 @@
 //! ```text
 //!   the leader reaches a quorum with space    pause appends; as the leader, transfer leadership
 //!   it does not, or a member is older         use the reserve, and raise NOSPACE for a write
-//!   the same, but its backlog does not fit    stay paused, because catching up would stop it
+//!   the same, but its backlog does not fit    stay paused, and request a snapshot instead
 //!   the leader has not reported               pause appends, but raise no alarm
 //! ```
 //!
@@ -50,6 +50,9 @@ pub struct DiskOutput {
     pub state: SpaceState,
     /// Whether one of its disks is below the reserve.
     pub is_below_reserve: bool,
+    /// Whether it stays paused only until it has a snapshot, which may use half of the reserve.
+    #[doc(hidden)]
+    pub needs_snapshot: bool,
     /// Whether to send a [report](super::Consensus::disk_report) to each peer that supports them.
     pub is_report_due: bool,
     /// The target of a leadership transfer that slow fsyncs have just started, and their latency.
@@ -64,6 +67,7 @@ pub struct DiskMonitor {
     now: Ticks,
     has_space: bool,
     quorum_has_space: bool,
+    needs_snapshot: bool,
     state: SpaceState,
     fsyncs: FsyncTimer,
     peers: BTreeMap<NodeId, Peer>,
@@ -94,6 +98,7 @@ impl DiskMonitor {
             now: Ticks(0),
             has_space: true,
             quorum_has_space: false,
+            needs_snapshot: false,
             state: SpaceState::Required,
             fsyncs: FsyncTimer::default(),
             peers: BTreeMap::new(),
@@ -139,6 +144,19 @@ impl DiskMonitor {
         if self.is_full(peer) && report.is_some_and(|report| report.flags.has_space) {
             raft.retry_snapshot(peer);
         }
+        if let Some(DiskReport { flags, last_index, .. }) = report
+            && flags.needs_snapshot
+            && last_index < raft.last_applied()
+        {
+            // Earlier snapshots were rejected under a stricter limit.
+            if self.report_of(peer).is_some_and(|before| !before.flags.needs_snapshot) {
+                raft.retry_snapshot(peer);
+            }
+            // A report can be older than the acknowledgment of the snapshot.
+            if raft.node().progress(peer).is_some_and(|it| it.match_index() <= last_index) {
+                raft.request_snapshot(peer);
+            }
+        }
         let expires = Ticks(self.now.0 + 2 * self.election_timeout.0);
         let known = report.map_or(Peer::Older, |report| Peer::Reported { report, expires });
         self.peers.insert(peer, known);
@@ -163,7 +181,13 @@ impl DiskMonitor {
     ) -> DiskOutput {
         let writable = data.left(in_use).min(wal.left(0));
         self.has_space = if self.has_space { writable > 0 } else { writable >= RESUME_BYTES };
+        let could_pause = self.quorum_has_space;
         self.quorum_has_space = self.reaches_quorum_with_space(raft);
+        if could_pause && !self.quorum_has_space {
+            // Paused followers have rejected snapshots that they will now accept.
+            let full = self.peers.keys().filter(|peer| self.is_full(**peer));
+            full.for_each(|peer| raft.retry_snapshot(*peer));
+        }
         self.state = if self.has_older_peer() {
             SpaceState::Required
         } else if self.has_space {
@@ -174,12 +198,16 @@ impl DiskMonitor {
             self.state_below_reserve(raft, data.free.min(wal.free))
         };
         raft.pause_appends(self.state.pauses_appends());
+        let leader = raft.leader_id().and_then(|leader| self.report_of(leader));
+        let is_needed = leader.is_some_and(|report| !report.flags.quorum_has_space);
+        self.needs_snapshot = self.state == SpaceState::Paused && is_needed;
         if self.state == SpaceState::Paused && raft.is_leader() {
             self.transfer_for_space(raft);
         }
         DiskOutput {
             state: self.state,
             is_below_reserve: !self.has_space,
+            needs_snapshot: self.needs_snapshot,
             slow_transfer: self.transfer_if_slow(raft),
             is_report_due: self.take_report_due(),
         }
@@ -271,8 +299,9 @@ impl DiskMonitor {
     }
 
     fn flags(&self) -> Flags {
-        let Self { has_space, quorum_has_space, .. } = *self;
-        Flags { has_space, quorum_has_space, is_cooling_down: self.now < self.cooldown_until }
+        let Self { has_space, quorum_has_space, needs_snapshot, .. } = *self;
+        let is_cooling_down = self.now < self.cooldown_until;
+        Flags { has_space, quorum_has_space, is_cooling_down, needs_snapshot }
     }
 
     fn could_lead(&self, peer: NodeId) -> bool {

@@ -22,6 +22,8 @@ pub(super) struct Flags {
     pub quorum_has_space: bool,
     /// Whether it has transferred leadership because of slow fsyncs within the last minute.
     pub is_cooling_down: bool,
+    /// Whether the quorum needs it, but the entries that it lacks do not fit on its disk.
+    pub needs_snapshot: bool,
 }
 
 impl DiskReport {
@@ -34,7 +36,8 @@ impl DiskReport {
         let first = self.fsync.0.min(u32::MAX.into())
             | u64::from(self.flags.has_space) << 32
             | u64::from(self.flags.quorum_has_space) << 33
-            | u64::from(self.flags.is_cooling_down) << 34;
+            | u64::from(self.flags.is_cooling_down) << 34
+            | u64::from(self.flags.needs_snapshot) << 35;
         let words = [first, self.last_index.0, self.backlog].map(u64::to_be_bytes);
         core::array::from_fn(|byte| words[byte / 8][byte % 8])
     }
@@ -44,8 +47,12 @@ impl DiskReport {
     pub fn decode(bytes: &[u8; Self::BYTES]) -> Self {
         let word = |position: usize| u64::from_be_bytes(bytes.as_chunks().0[position]);
         let flag = |bit: u32| word(0) >> bit & 1 == 1;
-        let flags =
-            Flags { has_space: flag(32), quorum_has_space: flag(33), is_cooling_down: flag(34) };
+        let flags = Flags {
+            has_space: flag(32),
+            quorum_has_space: flag(33),
+            is_cooling_down: flag(34),
+            needs_snapshot: flag(35),
+        };
         let fsync = Ticks(word(0) & u64::from(u32::MAX));
         Self { flags, fsync, last_index: Index(word(1)), backlog: word(2) }
     }

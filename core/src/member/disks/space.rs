@@ -55,4 +55,16 @@ impl SpaceState {
             0
         }
     }
+
+    /// Like [`Self::free_for_snapshot`], for a member that may
+    /// [need the snapshot](super::DiskOutput::needs_snapshot) to restore the quorum.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn free_for_chunk(self, is_needed: bool, [data, wal]: [DiskSpace; 2], offset: u64) -> u64 {
+        if is_needed && offset == 0 {
+            data.free.saturating_sub(data.reserve() / 2)
+        } else {
+            self.free_for_snapshot(data, wal, offset)
+        }
+    }
 }

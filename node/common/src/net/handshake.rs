@@ -7,6 +7,7 @@ use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use quorate_core::link::TimeoutScale;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::time::timeout;
@@ -29,6 +30,7 @@ pub struct Handshake {
     accepts: Accepts,
     tls: Option<SharedServer>,
     log: Throttle,
+    timeout: Duration,
 }
 
 /// The protocols that a port's URLs allow.
@@ -59,7 +61,11 @@ enum HandshakeError {
 impl Handshake {
     /// Creates the handshake for a port that accepts the given protocols.
     pub fn new(endpoint: &'static str, accepts: Accepts, tls: Option<SharedServer>) -> Self {
-        Self { endpoint, accepts, tls, log: Throttle::default() }
+        Self { endpoint, accepts, tls, log: Throttle::default(), timeout: HANDSHAKE_TIMEOUT }
+    }
+
+    pub(crate) fn with_timeouts(self, scale: TimeoutScale) -> Self {
+        Self { timeout: scale.time(HANDSHAKE_TIMEOUT), ..self }
     }
 
     /// Waits for the first byte, and performs the TLS handshake if needed. On failure, closes the
@@ -103,10 +109,9 @@ impl Handshake {
                 "the client uses plain HTTP, but the listen URL is https://".to_owned(),
             ))
         };
-        let timed_out = |_| {
-            HandshakeError::Failed(format!("TLS handshake timed out after {HANDSHAKE_TIMEOUT:?}"))
-        };
-        timeout(HANDSHAKE_TIMEOUT, work).await.map_err(timed_out)?
+        let timed_out =
+            |_| HandshakeError::Failed(format!("TLS handshake timed out after {:?}", self.timeout));
+        timeout(self.timeout, work).await.map_err(timed_out)?
     }
 
     fn log(&self, from: Option<SocketAddr>, reason: &str) {

@@ -20,6 +20,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use quorate_core::limits::{RECEIVING_BYTES, REQUEST_WINDOW, UNREAD_BYTES};
+use quorate_core::link::TimeoutScale;
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, SockRef, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
@@ -112,6 +113,7 @@ pub fn unprocessed() -> Response<Body> {
 pub struct Port {
     /// `client` or `peer`, for the log.
     endpoint: &'static str,
+    scale: TimeoutScale,
     listeners: Vec<Listener>,
 }
 
@@ -151,7 +153,7 @@ impl Port {
         let ipv6_listeners: Vec<Listener> =
             listeners.iter().filter_map(|it| it.bind_ipv6_wildcard().ok()?).collect();
         listeners.extend(ipv6_listeners);
-        Ok(Self { endpoint: "client", listeners })
+        Ok(Self { endpoint: "client", scale: TimeoutScale::default(), listeners })
     }
 
     /// Listens on a socket that is already bound.
@@ -160,12 +162,22 @@ impl Port {
         let location = ListenAddress::Address(socket.local_addr()?);
         let socket = Arc::new(Socket::Tcp(TcpListener::from_std(socket)?));
         let accepts = if is_secure { Accepts::Tls } else { Accepts::Plain };
-        Ok(Self { endpoint: "client", listeners: vec![Listener { location, socket, accepts }] })
+        Ok(Self {
+            endpoint: "client",
+            scale: TimeoutScale::default(),
+            listeners: vec![Listener { location, socket, accepts }],
+        })
     }
 
     /// Marks this as the peer port.
     pub fn for_peers(self) -> Self {
         Self { endpoint: "peer", ..self }
+    }
+
+    /// Lengthens the timeout of TLS handshakes.
+    #[doc(hidden)]
+    pub fn with_timeouts(self, scale: TimeoutScale) -> Self {
+        Self { scale, ..self }
     }
 
     /// Returns the bound TCP addresses, in the order of their URLs.
@@ -192,7 +204,10 @@ impl Port {
     ) {
         let ports = self.listeners.into_iter().map(|Listener { socket, accepts, .. }| {
             let shutdown = (stop.clone(), grace_period);
-            let handshake = Arc::new(Handshake::new(self.endpoint, accepts, settings.tls.clone()));
+            let handshake = Arc::new(
+                Handshake::new(self.endpoint, accepts, settings.tls.clone())
+                    .with_timeouts(self.scale),
+            );
             let acceptor = (socket, Arc::clone(&connections), handshake);
             tokio::spawn(accept(acceptor, handler.clone(), settings.clone(), shutdown))
         });

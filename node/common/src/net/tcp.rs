@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use quorate_core::link::TimeoutScale;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio::time::timeout;
@@ -69,44 +70,57 @@ impl Dialer {
 
     /// Like [`Self::open`], but distinguishes a refused connection from other failures.
     pub async fn dial(&self, url: &Url) -> Result<Stream, DialError> {
-        open_from(self.source, url, self.tls.as_deref()).await
+        self.dial_with(url, TimeoutScale::default()).await
+    }
+
+    /// Like [`Self::dial`], with longer timeouts.
+    #[doc(hidden)]
+    pub async fn dial_with(&self, url: &Url, scale: TimeoutScale) -> Result<Stream, DialError> {
+        open_from(self.source, url, self.tls.as_deref(), scale).await
     }
 }
 
 /// Connects to a URL, with TLS if its scheme requires it.
 pub async fn open(url: &Url, tls: Option<&Client>) -> Result<Stream, String> {
-    Ok(open_from(None, url, tls).await?)
+    Ok(open_from(None, url, tls, TimeoutScale::default()).await?)
 }
 
 async fn open_from(
     source: Option<IpAddr>,
     url: &Url,
     tls: Option<&Client>,
+    scale: TimeoutScale,
 ) -> Result<Stream, DialError> {
     let stream = if url.is_file() {
         Stream::Unix(UnixStream::connect(url.address().0).await?)
     } else {
-        let stream = connect_tcp(source, url).await?;
-        configure(&stream).map_err(|error| format!("cannot configure the socket: {error}"))?;
+        let stream = connect_tcp(source, url, scale.time(CONNECT_TIMEOUT)).await?;
+        configure_with(&stream, scale)
+            .map_err(|error| format!("cannot configure the socket: {error}"))?;
         Stream::Tcp(stream)
     };
     if !url.is_secure() {
         return Ok(stream);
     }
     let tls = tls.ok_or_else(|| "peer TLS is not configured on this member".to_owned())?;
-    let secured = timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, url.server_name())).await;
-    Ok(secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE_TIMEOUT:?}"))??)
+    let limit = scale.time(HANDSHAKE_TIMEOUT);
+    let secured = timeout(limit, tls.connect(stream, url.server_name())).await;
+    Ok(secured.map_err(|_| format!("TLS handshake timed out after {limit:?}"))??)
 }
 
 /// Tries each of the host's addresses in turn. The DNS lookup has no timeout.
-async fn connect_tcp(source: Option<IpAddr>, url: &Url) -> Result<TcpStream, DialError> {
+async fn connect_tcp(
+    source: Option<IpAddr>,
+    url: &Url,
+    limit: Duration,
+) -> Result<TcpStream, DialError> {
     let addresses = lookup_host(url.address()).await.map_err(|error| error.to_string())?;
     let mut failure = None;
     for address in addresses {
-        let error = match timeout(CONNECT_TIMEOUT, connect_from(source, address)).await {
+        let error = match timeout(limit, connect_from(source, address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => DialError::from(error),
-            Err(_) => format!("connection to {address} timed out after {CONNECT_TIMEOUT:?}").into(),
+            Err(_) => format!("connection to {address} timed out after {limit:?}").into(),
         };
         // A name often has an address that this host cannot use, such as ::1 without IPv6.
         if !matches!(failure, Some(DialError::Refused(_))) {
@@ -131,12 +145,25 @@ async fn connect_from(source: Option<IpAddr>, target: SocketAddr) -> io::Result<
 
 /// Disables Nagle's algorithm, and enables keep-alives and a timeout to detect a dead peer.
 pub fn configure(stream: &TcpStream) -> io::Result<()> {
+    configure_with(stream, TimeoutScale::default())
+}
+
+/// Like [`configure`], with longer timeouts.
+#[doc(hidden)]
+pub fn configure_with(stream: &TcpStream, scale: TimeoutScale) -> io::Result<()> {
+    let interval = scale.time(KEEPALIVE);
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    let keepalive =
-        TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(1);
+    let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval).with_retries(1);
     socket.set_tcp_keepalive(&keepalive)?;
-    platform::set_tcp_user_timeout(&socket, 2 * KEEPALIVE)
+    platform::set_tcp_user_timeout(&socket, 2 * interval)
+}
+
+/// Keeps data that TCP cannot send yet out of the kernel, where nothing could overtake it.
+#[doc(hidden)]
+pub fn limit_unsent_data(stream: &TcpStream) {
+    // Without this option, a sudden loss of bandwidth only delays heartbeats for longer.
+    let _ = platform::set_tcp_notsent_lowat(&SockRef::from(stream), 32 << 10);
 }
 
 /// Describes a connection error by its root cause, which is the only informative part.

@@ -21,6 +21,11 @@ pub fn set_tcp_user_timeout(socket: &Socket, timeout: Duration) -> io::Result<()
     socket.set_tcp_user_timeout(Some(timeout))
 }
 
+/// Blocks writes while this many bytes wait to be sent.
+pub(crate) fn set_tcp_notsent_lowat(socket: &Socket, bytes: u32) -> io::Result<()> {
+    socket.set_tcp_notsent_lowat(bytes)
+}
+
 /// Returns the address of a Unix socket in the abstract namespace.
 pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)

@@ -18,6 +18,11 @@ pub fn set_tcp_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Result<
     Ok(())
 }
 
+/// Unsupported.
+pub(crate) fn set_tcp_notsent_lowat(_socket: &Socket, _bytes: u32) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Unsupported. Only systemd uses abstract sockets.
 pub fn abstract_socket(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::ErrorKind::Unsupported.into())

@@ -7,7 +7,7 @@
 mod disks;
 
 use std::ops::Deref;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -43,6 +43,8 @@ pub struct Space {
     disks: Disks,
     capacity: Mutex<Capacity>,
     state: watch::Sender<SpaceState>,
+    /// Whether a snapshot may use half of the reserve, because the quorum needs this member.
+    pub needs_snapshot: AtomicBool,
     /// The number of defragmentations in progress.
     pub defragmenting: watch::Sender<u64>,
     /// Whether clients are directed to other members during a defragmentation.
@@ -83,6 +85,7 @@ impl Space {
             disks,
             capacity: Mutex::new(capacity),
             state: watch::Sender::default(),
+            needs_snapshot: AtomicBool::new(false),
             defragmenting: watch::Sender::new(0),
             stops_for_defragmentation,
         };
@@ -169,7 +172,8 @@ impl Space {
     /// Measures the space available for a snapshot's chunks from `offset` on.
     pub fn space_for_snapshot(&self, offset: u64) -> SnapshotSpace {
         let (data, (_, wal)) = (measure(&self.disks.directories.data), self.measured_disks());
-        let free = self.state().free_for_snapshot(data, wal, offset);
+        let is_needed = self.needs_snapshot.load(Ordering::Relaxed);
+        let free = self.state().free_for_chunk(is_needed, [data, wal], offset);
         SnapshotSpace { free, store: self.table_bytes.load(Ordering::Relaxed) }
     }
 

@@ -7,9 +7,11 @@ use std::path::Path;
 use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
 use quorate_core::startup::RunningCluster;
+use quorate_core::types::Ticks;
 use quorate_core::version::ClusterVersion;
 
 use crate::config::Config;
+use crate::link;
 use crate::migration::dry_run;
 use crate::migration::unfence::unfence_with;
 use crate::peer::members_request;
@@ -24,7 +26,8 @@ pub async fn fetch_members(
     url: &Url,
     dialer: &Dialer,
 ) -> Result<(RunningCluster, ClusterVersion), String> {
-    members_request::send(url, dialer).await.map_err(|error| error.to_string())
+    let dialer = link::Dialer { tcp: dialer.clone(), election_timeout: Ticks::from_millis(1000) };
+    members_request::send(url, &dialer).await.map_err(|error| error.to_string())
 }
 
 /// [`unfence_with`] the default WAL directory, and without force.

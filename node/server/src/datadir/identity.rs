@@ -3,11 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use quorate_core::link::TimeoutScale;
 use quorate_core::migration::Status;
 use quorate_core::startup::{
     Admission, AdmissionState, Introduction, PeerProcesses, Rejection, Started,
 };
 use quorate_core::store::Store;
+use quorate_core::types::Ticks;
 use quorate_core::wal::Identity;
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
@@ -37,8 +39,15 @@ pub struct DirectoryIdentity {
 
 impl DirectoryIdentity {
     /// Takes over from the planner. `disk` is `member/`.
-    pub fn new(started: &Started, data: &DataDir, disk: Disk, advice: Advice) -> Self {
-        let admission = Admission::new(started, None);
+    pub fn new(
+        started: &Started,
+        data: &DataDir,
+        disk: Disk,
+        advice: Advice,
+        election: Ticks,
+    ) -> Self {
+        let scale = TimeoutScale::new(election);
+        let admission = Admission::new(started, None).with_timeouts(scale);
         Self {
             identity: started.wal.identity,
             migration: data.migration().cloned(),
@@ -46,7 +55,7 @@ impl DirectoryIdentity {
             created: data.created().clone(),
             is_admitted: AtomicBool::new(admission.state() == AdmissionState::Admitted),
             state: Mutex::new((admission, disk)),
-            processes: Mutex::new(PeerProcesses::new(started)),
+            processes: Mutex::new(PeerProcesses::new(started).with_timeouts(scale)),
             rejected: Notify::new(),
         }
     }

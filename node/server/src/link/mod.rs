@@ -1,31 +1,33 @@
 //! Sends Raft messages to each peer, or drops and counts them.
 //!
 //! ```text
-//!   consensus --> send() --> bytes per peer --> active connection --> peer
-//!                              |
-//!                              no connection, or its backlog is full: dropped and counted
+//!   consensus --> send() --------------------------> active connection --> peer
+//!                   +--> the core's bulk channel --------^
 //! ```
 //!
-//! A round's messages to one peer are written as one bundle, unless they are very large.
 //! `peer/connections.rs` selects the active connection.
 
+mod dialer;
 pub mod frames;
+mod outbound;
 pub mod writer;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Instant;
 
-use quorate_common::net::tcp::Dialer;
 use quorate_core::link::DISK_REPORTS;
+use quorate_core::link::bulk::{ChannelStatus, Fragment, Oversized};
 use quorate_core::member::DiskReport;
 use quorate_core::raft::Envelope;
 use quorate_core::types::NodeId;
 
-use self::writer::Writer;
+pub use self::dialer::Dialer;
+use self::outbound::Outbound;
+pub use self::outbound::Route;
 use crate::metrics::peers::PeerMetrics;
-
-/// The size at which a new bundle starts. A full backlog drops whole bundles.
-const BUNDLE_BYTES: usize = 4 << 20;
 
 /// The links by member.
 type Links = BTreeMap<NodeId, Arc<Link>>;
@@ -43,26 +45,12 @@ pub struct Link {
     /// The peer's URLs, or empty if they are not known yet.
     urls: RwLock<Vec<String>>,
     pub dialer: Dialer,
-    /// The active connection, if any.
-    route: Mutex<Option<Route>>,
+    outbound: Mutex<Outbound>,
+    /// Whether data has arrived since the last tick. Readers do not wait for the lock to say so.
+    has_received: AtomicBool,
+    /// The start of the channel's clock.
+    created: Instant,
     pub metrics: PeerMetrics,
-}
-
-/// A connection and its negotiated protocol version.
-#[derive(Clone)]
-pub struct Route {
-    pub writer: Arc<Writer>,
-    pub protocol: u64,
-}
-
-/// Framed envelopes that are written together.
-#[derive(Default)]
-struct Bundle {
-    bytes: Vec<u8>,
-    /// The number of envelopes.
-    count: u64,
-    /// Their size, excluding framing.
-    size: usize,
 }
 
 impl Peers {
@@ -93,12 +81,14 @@ impl Peers {
     }
 
     /// Sends the messages of one round.
-    pub fn send(&self, envelopes: &[Envelope]) {
+    pub fn send(&self, mut envelopes: Vec<Envelope>) {
         if envelopes.is_empty() {
             return;
         }
         for (peer, link) in &*self.links() {
-            link.send(envelopes.iter().filter(|envelope| envelope.to == *peer));
+            if envelopes.iter().any(|envelope| envelope.to == *peer) {
+                link.send(envelopes.extract_if(.., |envelope| envelope.to == *peer));
+            }
         }
     }
 
@@ -120,8 +110,15 @@ impl Peers {
 
 impl Link {
     fn new(peer: NodeId, urls: Vec<String>, dialer: Dialer) -> Self {
-        let (urls, route) = (RwLock::new(urls), Mutex::new(None));
-        Self { peer, urls, dialer, route, metrics: PeerMetrics::default() }
+        Self {
+            peer,
+            urls: RwLock::new(urls),
+            outbound: Mutex::new(Outbound::new(dialer.election_timeout)),
+            dialer,
+            has_received: AtomicBool::new(false),
+            created: Instant::now(),
+            metrics: PeerMetrics::default(),
+        }
     }
 
     pub fn urls(&self) -> Vec<String> {
@@ -130,50 +127,68 @@ impl Link {
 
     /// Whether there is a connection.
     pub fn is_active(&self) -> bool {
-        self.lock().is_some()
+        self.lock().route().is_some()
     }
 
     /// Replaces the active connection.
     pub fn set_route(&self, route: Option<Route>) {
-        let mut current = self.lock();
-        if current.is_some() && route.is_none() {
+        let (mut outbound, now) = (self.lock(), self.created.elapsed());
+        if outbound.route().is_some() && route.is_none() {
             self.metrics.connections.lost.add(1);
         }
-        *current = route;
+        outbound.set_route(route, now);
+        outbound.send([], &self.metrics.sent, now);
     }
 
     /// Sends a report if the peer can read it. A dropped one is replaced by the next.
     pub fn send_disk_report(&self, report: DiskReport) {
-        let route = self.lock().clone();
-        if let Some(route) = route.filter(|route| route.protocol >= DISK_REPORTS) {
-            let _ = route.writer.send(frames::disk_report(report));
+        if let Some(route) = self.lock().route().filter(|route| route.framing.0 >= DISK_REPORTS) {
+            let _ = route.writer.send(route.framing.disk_report(report));
         }
     }
 
-    fn send<'a>(&self, envelopes: impl Iterator<Item = &'a Envelope>) {
-        let mut bundle = Bundle::default();
-        for envelope in envelopes {
-            bundle.count += 1;
-            bundle.size += frames::put(envelope, &mut bundle.bytes);
-            if bundle.size >= BUNDLE_BYTES {
-                self.send_bundle(std::mem::take(&mut bundle));
-            }
+    /// Sends these messages, and any queued ones that the window allows.
+    pub fn send(&self, envelopes: impl IntoIterator<Item = Envelope>) {
+        self.lock().send(envelopes, &self.metrics.sent, self.created.elapsed());
+    }
+
+    /// Advances the channel's timers, and returns its status for consensus.
+    pub fn tick(&self) -> ChannelStatus {
+        let (mut outbound, now) = (self.lock(), self.created.elapsed());
+        if self.has_received.swap(false, Ordering::Relaxed) {
+            outbound.channel.on_heard(now);
         }
-        if bundle.count > 0 {
-            self.send_bundle(bundle);
+        outbound.send([], &self.metrics.sent, now);
+        outbound.channel.tick(now)
+    }
+
+    pub fn on_received(&self) {
+        self.has_received.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the encoded message that a fragment from `process` completes, if any.
+    pub fn on_fragment<'a>(
+        &self,
+        process: u64,
+        fragment: Fragment<'a>,
+    ) -> Result<Option<Cow<'a, [u8]>>, Oversized> {
+        self.lock().channel.on_fragment(process, fragment, self.created.elapsed())
+    }
+
+    /// Responds over the route, because the request's connection may work in only one direction.
+    pub fn on_ack_request(&self, process: u64, id: u64) {
+        if let Some(route) = self.lock().route().filter(|it| it.channel() == Some(process)) {
+            let _ = route.writer.send(route.framing.ack(id)); // The peer retries.
         }
     }
 
-    fn send_bundle(&self, bundle: Bundle) {
-        let route = self.lock().clone();
-        if route.is_some_and(|route| route.writer.send(bundle.bytes).is_ok()) {
-            self.metrics.sent.bytes.add(bundle.size as u64);
-        } else {
-            self.metrics.sent.dropped.add(bundle.count);
-        }
+    pub fn on_ack(&self, id: u64) {
+        let (mut outbound, now) = (self.lock(), self.created.elapsed());
+        outbound.channel.on_ack(id, now);
+        outbound.send([], &self.metrics.sent, now);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Route>> {
-        self.route.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Outbound> {
+        self.outbound.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -107,8 +107,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the backlog until the connection fails.
-    pub async fn drain(&self, sink: &mut Sink) -> io::Result<Infallible> {
+    /// Returns how many more bytes are worth queueing now. More would delay later messages.
+    pub fn capacity(&self) -> usize {
+        MAX_DIRECT_WRITE.saturating_sub(self.lock().bytes)
+    }
+
+    /// Writes the backlog until the connection fails. Calls `refill` whenever it is empty.
+    pub async fn drain(&self, sink: &mut Sink, refill: impl Fn()) -> io::Result<Infallible> {
         loop {
             self.has_backlog.notified().await;
             while let Some(piece) = self.next() {
@@ -122,6 +127,7 @@ impl Writer {
             if let Sink::Stream(stream) = sink {
                 stream.flush().await?;
             }
+            refill();
         }
     }
 
@@ -192,7 +198,7 @@ mod tests {
     }
 
     async fn drain(writer: Arc<Writer>) -> io::Error {
-        match writer.drain(&mut Sink::Socket).await {
+        match writer.drain(&mut Sink::Socket, || ()).await {
             Err(error) => error,
             Ok(never) => match never {},
         }

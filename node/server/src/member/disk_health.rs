@@ -1,6 +1,7 @@
 //! Connects the core's decisions about full and slow disks to the peers and to the log output.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_common::clock::TICK;
@@ -55,6 +56,13 @@ impl DiskHealth {
         }
         if before != output.state || was_below != output.is_below_reserve {
             log_consequence(output);
+        }
+        let needed = member.space.needs_snapshot.swap(output.needs_snapshot, Ordering::Relaxed);
+        if output.needs_snapshot && !needed {
+            tracing::warn!(
+                "the quorum needs this member, but the missing entries do not fit on its disk; \
+                 requesting a snapshot instead"
+            );
         }
         if let Some((target, latency)) = output.slow_transfer {
             let fsync = TICK * u32::try_from(latency.0).unwrap_or(u32::MAX);

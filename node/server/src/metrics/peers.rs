@@ -50,6 +50,8 @@ metric_group! {
         bytes: Counter = "etcd_network_peer_received_bytes_total",
         /// Messages from the peer that were dropped or invalid.
         dropped: Counter = "etcd_network_peer_received_failures_total",
+        /// Frames from the peer that failed their checksum.
+        checksum_failures: Counter = "quorate_network_peer_checksum_failures_total",
         /// Snapshots successfully received from the peer.
         snapshots: Counter = "etcd_network_snapshot_receive_success",
         /// Snapshots from the peer that were corrupted or incomplete.

@@ -5,7 +5,6 @@ use std::fmt::Write;
 use std::net::TcpListener;
 
 use quorate_common::descriptors;
-use quorate_common::net::tcp::Dialer;
 use quorate_common::url::{ListenAddress, Url};
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::quorum::majority;
@@ -18,6 +17,7 @@ use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::etcd;
+use crate::link::Dialer;
 use crate::startup::announce;
 use crate::startup::security::Security;
 
@@ -48,7 +48,7 @@ pub async fn check(config: &Config) -> Result<String, Error> {
     let (own, mut report) = (status.identity(), String::new());
     // Writing to a string cannot fail.
     let _ = writeln!(report, "cluster {}: {keys} keys at revision {revision}", own.cluster);
-    let dialer = Dialer { tls: security.to_members, source: config.peer_source };
+    let dialer = Dialer::new(config, security.to_members);
     for member in &status.log.members {
         let role = if member.is_learner { "learner" } else { "voter" };
         let note = match member.id == own.member.0 {
@@ -88,7 +88,7 @@ fn check_addresses(config: &Config) -> Result<(), Error> {
 async fn probe(peer: &Member, dialer: &Dialer) -> Result<(), String> {
     let urls = peer.peer_ur_ls.iter().filter_map(|url| url.parse::<Url>().ok());
     // With --peer-auto-tls there is no client yet, and no certificate would be verified.
-    for url in urls.filter(|url| dialer.tls.is_some() || !url.is_secure()) {
+    for url in urls.filter(|url| dialer.tcp.tls.is_some() || !url.is_secure()) {
         let opened = dialer.open(&url).await;
         opened.map_err(|error| format!(": WARNING: cannot connect to {url}: {error}"))?;
     }

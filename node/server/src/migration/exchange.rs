@@ -15,23 +15,22 @@ use parking_lot::Mutex;
 use quorate_common::http::response::unavailable;
 use quorate_common::net::listener::Handler;
 use quorate_common::net::remote::Remote;
-use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
 use quorate_core::migration::{Log, Participant, Status};
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 use tokio::sync::{Notify, watch};
 use tokio::task::block_in_place;
-use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 
 use super::data_file::DataFile;
 use crate::datadir::fence::Fence;
 use crate::error::Cause;
+use crate::link::Dialer;
 use crate::peer::error::RequestError;
 use crate::peer::handshake::Handshake;
-use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member, timed_out};
+use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member};
 
 const READ_BYTES: u64 = 1 << 20;
 const OTHER_HISTORY: &str = "only one of the two has a freshly restored directory; restore all \
@@ -60,7 +59,7 @@ impl Exchange {
     pub fn new(participant: Participant, fence: Fence, dialer: Dialer) -> Arc<Self> {
         Arc::new(Self {
             own: participant.agreement().status().identity(),
-            participant: Mutex::new(participant),
+            participant: Mutex::new(participant.with_timeouts(dialer.scale())),
             dial: watch::Sender::new(()),
             received: Notify::new(),
             errors: Mutex::default(),
@@ -114,7 +113,7 @@ impl Exchange {
         let mut body = migration_request::download(peer, &self.status(), owner).await?;
         let mut file = DataFile::create(self.fence.converted(owner))?;
         while file.digest().0 <= log.size
-            && let Some(frame) = timeout(TIMEOUT, body.frame()).await.map_err(|_| timed_out())?
+            && let Some(frame) = self.dialer.wait(TIMEOUT, body.frame()).await?
         {
             let bytes = frame?.into_data().unwrap_or_default();
             block_in_place(|| file.write(&bytes))?;
@@ -152,7 +151,7 @@ impl Exchange {
             }
             return Err(MIGRATING.to_owned());
         }
-        let theirs = migration_request::read_status(request.into_body()).await?;
+        let theirs = migration_request::read_status(request.into_body(), &self.dialer).await?;
         let (sender, own) = (theirs.identity(), self.on_request(&theirs));
         let own = own.ok_or("it has not converted its data")?;
         let Some(owner) = downloaded else { return Ok(migration_request::respond(Some(&own))) };

@@ -21,6 +21,7 @@ use hyper_util::server::conn::auto;
 use quorate_common::net::tcp;
 use quorate_common::net::wire::Wire;
 use quorate_common::stream::Stream;
+use quorate_core::link::TimeoutScale;
 use quorate_core::startup::Start;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
@@ -79,7 +80,7 @@ impl Acceptor {
             connections.readdress();
             let peers = Arc::clone(&self.peers);
             tokio::spawn(async move {
-                sleep(REMOVAL_GRACE).await;
+                sleep(peers.dialer.scale().time(REMOVAL_GRACE)).await;
                 connections.close();
                 peers.remove(peer);
             });
@@ -185,13 +186,14 @@ fn log_wrong_recipient(incoming: Handshake, own: Identity) {
 }
 
 /// Returns the raw stream of an upgraded connection, and any bytes received after the handshake.
-pub async fn upgraded(upgrade: OnUpgrade) -> Result<(Stream, Bytes), String> {
+pub async fn upgraded(upgrade: OnUpgrade, scale: TimeoutScale) -> Result<(Stream, Bytes), String> {
     let upgraded = upgrade.await.map_err(|error| error.to_string())?;
     let parts = auto::upgrade::downcast::<TokioIo<Wire>>(upgraded);
     let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
     let (stream, rest) = parts.io.into_inner().into_stream();
     if let Some(socket) = stream.tcp() {
-        tcp::configure(socket).map_err(|error| format!("cannot configure the socket: {error}"))?;
+        tcp::configure_with(socket, scale)
+            .map_err(|error| format!("cannot configure the socket: {error}"))?;
     }
     Ok((stream, [&parts.read_buf, &rest[..]].concat().into()))
 }

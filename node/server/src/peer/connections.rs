@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use hyper::upgrade::OnUpgrade;
 use quorate_common::clock::{TICK, passed};
-use quorate_common::net::tcp::DialError;
+use quorate_common::net::tcp::{self, DialError};
 use quorate_common::stream::Stream;
 use quorate_core::link::{
     self, ConnectionId, DISK_REPORTS, Input, LinkNotice, Output, PROBES, TWO_WAY,
@@ -30,7 +30,7 @@ use super::dial::Established;
 use super::handshake::OTHER_CLUSTER;
 use super::reader::Reader;
 use super::{acceptor, dial, probe};
-use crate::link::frames::{self, Probe};
+use crate::link::frames::{Framing, Probe};
 use crate::link::writer::{Sink, Writer};
 use crate::link::{Link, Route};
 use crate::member::Member;
@@ -69,7 +69,9 @@ impl PeerConnections {
     /// Starts maintaining connections to a peer. Must be called inside the runtime.
     pub fn start(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
         let state = State {
-            machine: link::Link::new(link.urls().len(), None).with_prompt_redial(),
+            machine: link::Link::new(link.urls().len(), None)
+                .with_prompt_redial()
+                .with_timeouts(link.dialer.scale()),
             open: BTreeMap::new(),
             accepted: 0,
             clock: Instant::now(),
@@ -144,10 +146,10 @@ impl PeerConnections {
                 }
             }
             Output::Beat(id, beat) => {
-                if let Some(Route { writer, protocol }) = state.route(id) {
-                    let mut bytes = frames::keepalive(&beat);
-                    if *protocol >= PROBES {
-                        bytes.extend(frames::probe(Probe::Ping(probe::now())));
+                if let Some(Route { writer, framing, .. }) = state.route(id) {
+                    let mut bytes = framing.keepalive(&beat);
+                    if framing.0 >= PROBES {
+                        bytes.extend(framing.probe(Probe::Ping(probe::now())));
                     }
                     // A full backlog may drop this, but then the queued bytes show that the
                     // connection is alive.
@@ -181,8 +183,9 @@ impl PeerConnections {
             }
             LinkNotice::OneWay => tracing::warn!(
                 %peer,
-                "peer is reachable, but has not connected to this member for 10 s: check that it \
-                 can reach this member's --initial-advertise-peer-urls"
+                "peer is reachable, but has not connected to this member for {} s: check that it \
+                 can reach this member's --initial-advertise-peer-urls",
+                self.link.dialer.scale().number(10)
             ),
         }
     }
@@ -222,9 +225,9 @@ impl PeerConnections {
         }
         let due = self.processes().take_probes(peer, now);
         let due = due.iter().filter_map(|id| state.route(*id));
-        for Route { writer, .. } in due.filter(|route| route.protocol >= PROBES) {
+        for Route { writer, framing, .. } in due.filter(|route| route.framing.0 >= PROBES) {
             // If this probe is dropped, the one sent with the next keepalive replaces it.
-            let _ = writer.send(frames::probe(Probe::Ping(now)));
+            let _ = writer.send(framing.probe(Probe::Ping(now)));
         }
     }
 
@@ -265,7 +268,7 @@ impl PeerConnections {
         process: Option<Start>,
     ) {
         let id = ConnectionId::Accepted(number);
-        match acceptor::upgraded(upgrade).await {
+        match acceptor::upgraded(upgrade, self.link.dialer.scale()).await {
             Ok((stream, received)) => {
                 self.serve(id, Established { stream, received, protocol, process }).await;
             }
@@ -283,13 +286,20 @@ impl PeerConnections {
             ConnectionId::Dialled(attempt) => Input::Dialled(attempt, protocol),
             ConnectionId::Accepted(number) => Input::Accepted(number, protocol),
         };
+        let framing = Framing(protocol);
+        stream
+            .tcp()
+            .filter(|_| framing.has_fragments())
+            .into_iter()
+            .for_each(tcp::limit_unsent_data);
         let (read, writer, mut sink) = split(stream);
-        let writer = Arc::new(writer);
+        let token = process.map_or(0, |start| start.token);
+        let route = Route { writer: Arc::new(writer), framing, process: token };
         let has_received = {
             let mut state = self.lock();
             // The state machine may have closed it meanwhile.
             let Some(connection) = state.open.get_mut(&id) else { return };
-            connection.route = Some(Route { writer: Arc::clone(&writer), protocol });
+            connection.route = Some(route.clone());
             let has_received = Arc::clone(&connection.has_received);
             let replaced = process.map(|it| self.processes().on_open(self.link.peer, id, it));
             for old in replaced.unwrap_or_default() {
@@ -306,14 +316,14 @@ impl PeerConnections {
         if protocol < DISK_REPORTS {
             self.member.peer_disks.insert(peer, None);
         }
-        let mut reader = Reader::new(&self.member, &self.link, protocol >= TWO_WAY, &received);
+        let mut reader = Reader::new(&self.member, &self.link, &route, &received);
         let ended = async {
             match id {
                 // Before protocol 3, envelopes flow one way. An outgoing connection receives only
                 // the reason why the peer closes it.
                 ConnectionId::Dialled(_) if protocol < TWO_WAY => reader.read_reason(read).await,
                 ConnectionId::Dialled(_) | ConnectionId::Accepted(_) => {
-                    reader.listen(read, &writer, &has_received, |input| self.step(input), id).await
+                    reader.listen(read, &has_received, |input| self.step(input), id).await
                 }
             }
         };
@@ -321,7 +331,7 @@ impl PeerConnections {
             // Prefer the peer's reason, which is more informative than a failed write.
             biased;
             reason = ended => reason,
-            Err(broken) = writer.drain(&mut sink) => broken.to_string(),
+            Err(broken) = route.writer.drain(&mut sink, || self.link.send([])) => broken.to_string(),
         };
         tracing::debug!(%peer, "{id} closed: {reason}");
         self.lock().open.remove(&id);

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   GET /quorate/peer HTTP/1.1          HTTP/1.1 101 Switching Protocols
-//!   upgrade: quorate-peer          -->  quorate-versions: 2-5
+//!   upgrade: quorate-peer          -->  quorate-versions: 2-6
 //!   quorate-cluster: 7c21..             then envelopes
 //!   quorate-from: ..
 //!   quorate-to: ..                      or any other status, with the reason as its body
 //!   quorate-protocol: 2
-//!   quorate-versions: 2-5
+//!   quorate-versions: 2-6
 //! ```
 //!
 //! The first release accepts only `quorate-protocol: 2` and ignores unknown headers. That header
@@ -293,7 +293,7 @@ mod tests {
             assert_eq!(receive(&headers).unwrap().protocol, expected, "{theirs}");
         }
         headers.insert(VERSIONS, HeaderValue::from_static("a-b"));
-        assert!(receive(&headers).unwrap_err().text.ends_with("protocol 2 to 5, not 10 to 11"));
+        assert!(receive(&headers).unwrap_err().text.ends_with("protocol 2 to 6, not 10 to 11"));
         headers.remove(VERSIONS);
         assert_eq!(receive(&headers).unwrap().protocol, BASE_PROTOCOL);
 
@@ -322,7 +322,7 @@ mod tests {
         headers.remove(VERSIONS);
         headers.insert(VERSION, HeaderValue::from_static("1"));
         let older = receive(&headers).unwrap_err();
-        assert_eq!(older, forbid("this member supports Quorate peer protocol 2 to 5, not 1"));
+        assert_eq!(older, forbid("this member supports Quorate peer protocol 2 to 6, not 1"));
         headers = headers_of(Handshake::new(A, B.member));
         headers.insert(VERSIONS, HeaderValue::from_static("2"));
         assert_eq!(receive(&headers).unwrap_err().status, StatusCode::BAD_REQUEST);

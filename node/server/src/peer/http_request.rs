@@ -7,8 +7,10 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_common::net::tcp::{Dialer, describe};
+use quorate_common::net::tcp::describe;
 use quorate_common::url::Url;
+
+use crate::link::Dialer;
 
 /// Sends a request on a new connection, which closes with the response. The caller bounds the time.
 pub async fn send(

@@ -11,12 +11,11 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_common::net::tcp::{Dialer, describe};
+use quorate_common::net::tcp::describe;
 use quorate_common::stream::Stream;
 use quorate_common::url::Url;
 use quorate_core::startup::{self, Introduction};
 use quorate_core::types::NodeId;
-use tokio::time::timeout;
 use tonic::body::Body;
 
 use super::dial::{read_error, request};
@@ -24,6 +23,7 @@ use super::error::RequestError;
 use super::handshake::{Handshake, PeerRejection};
 use super::{deferral, directory_headers, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
+use crate::link::Dialer;
 use crate::member::Member;
 
 /// The response timeout. It excludes DNS resolution, because a resolver may wait this long for its
@@ -88,8 +88,7 @@ pub async fn send(
         let url = url.parse()?;
         let result = async {
             let stream = dialer.open(&url).await?;
-            let result = timeout(TIMEOUT, send_to((stream, &url), peer, directory)).await;
-            result.map_err(|_| format!("no response within {TIMEOUT:?}"))?
+            dialer.wait(TIMEOUT, send_to((stream, &url), peer, directory)).await?
         };
         match result.await {
             Ok((reply, introduction)) => {

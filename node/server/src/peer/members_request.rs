@@ -15,19 +15,19 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use quorate_common::http::response::unavailable;
-use quorate_common::net::tcp::{Dialer, describe};
+use quorate_common::net::tcp::describe;
 use quorate_common::stream::Stream;
 use quorate_common::url::Url;
 use quorate_core::api::wire::{Configuration, Voters};
 use quorate_core::startup::RunningCluster;
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::version::{ClusterVersion, Release};
-use tokio::time::timeout;
 use tonic::body::Body;
 
 use super::dial::read_error;
 use super::error::RequestError;
 use super::handshake::number;
+use crate::link::Dialer;
 use crate::member::Member;
 
 /// The path of the request.
@@ -71,8 +71,7 @@ pub async fn send(
     dialer: &Dialer,
 ) -> Result<(RunningCluster, ClusterVersion), RequestError> {
     let stream = dialer.open(url).await?;
-    let result = timeout(TIMEOUT, send_to(stream, url)).await;
-    result.map_err(|_| format!("no response within {TIMEOUT:?}"))?
+    dialer.wait(TIMEOUT, send_to(stream, url)).await?
 }
 
 async fn send_to(

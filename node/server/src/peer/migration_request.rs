@@ -14,12 +14,12 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use prost::Message;
 use quorate_common::http::response::{unavailable, with_type};
-use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
+
+use crate::link::Dialer;
 use quorate_core::migration::Status;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
-use tokio::time::timeout;
 use tonic::body::Body;
 
 use super::dial::read_error;
@@ -40,7 +40,7 @@ pub async fn exchange(
     expected: Identity,
     own: &Status,
 ) -> Result<Status, RequestError> {
-    let status = read_status(post(peer, PATH, own).await?).await?;
+    let status = read_status(post(peer, PATH, own).await?, peer.1).await?;
     let Identity { cluster, member } = status.identity();
     if status.identity() != expected {
         return Err(format!("it is member {member} of cluster {cluster}").into());
@@ -63,9 +63,9 @@ pub fn downloaded_member(path: &str) -> Option<NodeId> {
 }
 
 /// Reads the body of a request, or of the response to an exchange.
-pub async fn read_status(body: Incoming) -> Result<Status, String> {
-    let body = timeout(TIMEOUT, Limited::new(body, MAX_STATUS_BYTES).collect()).await;
-    let body = body.map_err(|_| timed_out())?.map_err(|error| error.to_string())?;
+pub async fn read_status(body: Incoming, dialer: &Dialer) -> Result<Status, String> {
+    let body = dialer.wait(TIMEOUT, Limited::new(body, MAX_STATUS_BYTES).collect()).await;
+    let body = body?.map_err(|error| error.to_string())?;
     Status::decode(body.to_bytes()).map_err(|_| "invalid migration status".to_owned())
 }
 
@@ -77,11 +77,6 @@ pub fn respond(own: Option<&Status>) -> Response<Body> {
     with_type(StatusCode::OK, HeaderValue::from_static("application/protobuf"), own.encode_to_vec())
 }
 
-/// The error after [`TIMEOUT`].
-pub fn timed_out() -> String {
-    format!("no response within {TIMEOUT:?}")
-}
-
 async fn post(peer: (&Url, &Dialer), path: &str, own: &Status) -> Result<Incoming, RequestError> {
     let request = async {
         let response = send(peer, Method::POST, path, Bytes::from(own.encode_to_vec())).await?;
@@ -91,5 +86,5 @@ async fn post(peer: (&Url, &Dialer), path: &str, own: &Status) -> Result<Incomin
             _ => Err(read_error(response).await),
         }
     };
-    timeout(TIMEOUT, request).await.map_err(|_| timed_out())?
+    peer.1.wait(TIMEOUT, request).await?
 }

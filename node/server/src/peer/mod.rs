@@ -18,8 +18,8 @@
 //! upgraded to a stream of envelopes. Compared with gRPC, this saves three members a fifth of their
 //! CPU time on a small transaction.
 //!
-//! Messages may be lost, as Raft expects: nothing here retries or acknowledges them. The core's
-//! `link/` decides when to dial and which connection to use.
+//! Messages may be lost, as Raft expects. The core's `link/` decides when to dial, which connection
+//! to use, and how to pace and resume bulk messages.
 
 pub mod acceptor;
 mod connections;

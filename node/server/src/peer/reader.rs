@@ -6,6 +6,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_common::net::tcp::describe;
+use quorate_core::link::bulk::{BulkFrame, Oversized};
 use quorate_core::link::{self, ConnectionId};
 use quorate_core::raft::{CodecError, Envelope};
 use quorate_core::startup::Deferral;
@@ -15,17 +16,15 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::deferral;
 use super::dial::MAX_REASON_BYTES;
 use super::probe::age;
-use crate::link::Link;
-use crate::link::frames::{self, Frame, FrameError, Frames, Probe};
-use crate::link::writer::Writer;
+use crate::link::frames::{Frame, FrameError, Frames, Probe};
+use crate::link::{Link, Route};
 use crate::member::Member;
 
 /// The receiving side of a peer connection.
 pub struct Reader<'a> {
     member: &'a Member,
     link: &'a Link,
-    /// Whether envelopes flow in both directions, as they do since protocol 3.
-    two_way: bool,
+    connection: &'a Route,
     frames: Frames,
 }
 
@@ -34,6 +33,8 @@ pub struct Reader<'a> {
 enum Disconnect {
     /// The peer violated the protocol.
     Invalid(String),
+    /// A frame failed its checksum.
+    Corrupted,
     /// The peer closed it with a reason.
     Closed(String),
     /// The connection broke.
@@ -42,8 +43,8 @@ enum Disconnect {
 
 impl<'a> Reader<'a> {
     /// Creates a reader that starts with the bytes already received.
-    pub fn new(member: &'a Member, link: &'a Link, two_way: bool, received: &[u8]) -> Self {
-        Self { member, link, two_way, frames: Frames::new(two_way, received) }
+    pub fn new(member: &'a Member, link: &'a Link, connection: &'a Route, received: &[u8]) -> Self {
+        Self { member, link, connection, frames: Frames::new(connection.framing, received) }
     }
 
     /// Receives envelopes until the connection closes, and returns the reason. Sets `has_received`
@@ -51,23 +52,28 @@ impl<'a> Reader<'a> {
     pub async fn listen(
         &mut self,
         mut stream: impl AsyncRead + Unpin,
-        writer: &Writer,
         has_received: &AtomicBool,
         report: impl Fn(link::Input),
         id: ConnectionId,
     ) -> String {
-        match self.receive(&mut stream, writer, has_received, report, id).await {
+        match self.receive(&mut stream, has_received, report, id).await {
             Ok(()) => "connection closed".to_owned(),
             Err(Disconnect::Closed(reason)) => reason,
             Err(Disconnect::Broken(error)) => describe(&error),
-            Err(Disconnect::Invalid(violation)) => {
-                self.link.metrics.received.dropped.add(1);
-                tracing::warn!(peer = %self.link.peer, "closed a peer stream: {violation}");
-                // This is only for the peer's log output, so it may be dropped.
-                let _ = writer.send(frames::close(&violation, self.two_way));
-                violation
+            Err(Disconnect::Invalid(violation)) => self.reject(violation),
+            Err(Disconnect::Corrupted) => {
+                self.link.metrics.received.checksum_failures.add(1);
+                self.reject(FrameError::Checksum.to_string())
             }
         }
+    }
+
+    fn reject(&self, violation: String) -> String {
+        self.link.metrics.received.dropped.add(1);
+        tracing::warn!(peer = %self.link.peer, "closed a peer stream: {violation}");
+        // This is only for the peer's log output, so it may be dropped.
+        let _ = self.connection.writer.send(self.connection.framing.close(&violation));
+        violation
     }
 
     /// Reads why the peer closes a connection on which it sends nothing else.
@@ -85,13 +91,13 @@ impl<'a> Reader<'a> {
     async fn receive(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
-        writer: &Writer,
         has_received: &AtomicBool,
         tell: impl Fn(link::Input),
         id: ConnectionId,
     ) -> Result<(), Disconnect> {
         let (own, peer, mut is_first) = (self.member.identity.member, self.link.peer, true);
         let (sent, metrics) = (&self.link.metrics.sent, &self.link.metrics.received);
+        let Route { writer, framing, process } = self.connection;
         let mut envelopes = Vec::new();
         // Some bytes may have arrived with the handshake.
         let mut received = self.frames.rest().len();
@@ -103,16 +109,27 @@ impl<'a> Reader<'a> {
             } else if received > 0 && !has_received.load(Ordering::Relaxed) {
                 has_received.store(true, Ordering::Relaxed);
             }
-            self.frames.each(|frame| {
+            self.link.on_received();
+            let result = self.frames.each(|frame| {
                 match frame {
                     Frame::Envelope(bytes) => {
                         metrics.bytes.add(bytes.len() as u64);
                         envelopes.push(decode(bytes, peer, own)?);
                     }
+                    Frame::Bulk(BulkFrame::Fragment(fragment)) => {
+                        metrics.bytes.add(fragment.bytes.len() as u64);
+                        if let Some(bytes) = self.link.on_fragment(*process, fragment)? {
+                            envelopes.push(decode(&bytes, peer, own)?);
+                        }
+                    }
+                    Frame::Bulk(BulkFrame::AckRequest(id)) => {
+                        self.link.on_ack_request(*process, id)
+                    }
+                    Frame::Ack(id) => self.link.on_ack(id),
                     Frame::Keepalive(beat) => tell(link::Input::Beat(id, beat)),
                     Frame::Probe(Probe::Ping(time)) => {
                         // If this is dropped, the peer only misses one measurement.
-                        let _ = writer.send(frames::probe(Probe::Pong(time)));
+                        let _ = writer.send(framing.probe(Probe::Pong(time)));
                     }
                     Frame::Probe(Probe::Pong(time)) => {
                         sent.round_trips.count(age(time));
@@ -122,8 +139,10 @@ impl<'a> Reader<'a> {
                     Frame::Close(reason) => return Err(Disconnect::Closed(reason)),
                 }
                 Ok::<_, Disconnect>(())
-            })?;
+            });
+            // The channel does not deliver the messages before an invalid frame again.
             metrics.dropped.add(self.member.receive(peer, &mut envelopes) as u64);
+            result?;
             received = self.frames.read(stream).await?;
             if received == 0 {
                 break;
@@ -144,7 +163,17 @@ impl From<io::Error> for Disconnect {
 
 impl From<FrameError> for Disconnect {
     fn from(violation: FrameError) -> Self {
-        Self::Invalid(violation.to_string())
+        if violation == FrameError::Checksum {
+            Self::Corrupted
+        } else {
+            Self::Invalid(violation.to_string())
+        }
+    }
+}
+
+impl From<Oversized> for Disconnect {
+    fn from(Oversized(bytes): Oversized) -> Self {
+        FrameError::Envelope(bytes).into()
     }
 }
 

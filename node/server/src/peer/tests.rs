@@ -8,7 +8,7 @@ use quorate_reached::fuzz::Fuzz;
 
 use super::handshake::{self, Handshake};
 use super::{directory_headers, evidence_header};
-use crate::link::frames::{self, Frame, FrameError, Frames, Probe};
+use crate::link::frames::{Frame, FrameError, Frames, Framing, Probe};
 
 const US: Identity = Identity { cluster: ClusterId(7), member: NodeId(2) };
 
@@ -64,26 +64,31 @@ fn fuzz_greetings() {
 fn fuzz_frames() {
     let envelope = [&4_u32.to_be_bytes()[..], b"\x08\x01\x10\x02"].concat();
     let seeds = [
-        frames::probe(Probe::Ping(9)),
-        frames::probe(Probe::Pong(9)),
-        frames::close("it stops", true),
+        Framing(5).probe(Probe::Ping(9)),
+        Framing(5).probe(Probe::Pong(9)),
+        Framing(5).close("it stops"),
+        Framing(6).ack(9),
         [&16_u32.to_be_bytes()[..], &[7; 16]].concat(),
         envelope,
     ];
     let all = seeds.concat();
     Fuzz::new("frames").seeds(seeds.into_iter().chain([all])).run(|stream| {
-        for two_way in [false, true] {
+        for framing in [2, 5, 6].map(Framing) {
             let (whole, halves) = (stream.len(), stream.len() / 2);
-            assert_eq!(decode_split(stream, two_way, whole), decode_split(stream, two_way, halves));
+            assert_eq!(decode_split(stream, framing, whole), decode_split(stream, framing, halves));
         }
     });
 }
 
-fn decode_split(stream: &[u8], two_way: bool, split: usize) -> (Vec<String>, Option<FrameError>) {
+fn decode_split(
+    stream: &[u8],
+    framing: Framing,
+    split: usize,
+) -> (Vec<String>, Option<FrameError>) {
     let (mut decoded, mut rest) = (Vec::new(), Vec::new());
     for piece in [&stream[..split], &stream[split..]] {
         rest.extend_from_slice(piece);
-        let mut frames = Frames::new(two_way, &rest);
+        let mut frames = Frames::new(framing, &rest);
         let result = frames.each(|frame: Frame<'_>| {
             decoded.push(format!("{frame:?}"));
             Ok::<_, FrameError>(())

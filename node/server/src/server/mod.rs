@@ -19,7 +19,6 @@ use std::time::Duration;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Settings;
-use quorate_common::net::tcp::Dialer;
 use quorate_common::{descriptors, systemd};
 use quorate_core::limits;
 use quorate_core::maintenance::HashCheckSchedule;
@@ -37,7 +36,7 @@ use crate::config::Config;
 use crate::datadir::DataDir;
 use crate::datadir::fence::Fence;
 use crate::http::v2;
-use crate::link::Peers;
+use crate::link::{Dialer, Peers};
 use crate::member::Member;
 use crate::member::queues::responses::{ReplyQueue, Wakeup};
 use crate::member::threads::Threads;
@@ -126,7 +125,7 @@ fn serve(
         others.map(|member| (NodeId(member.id), member.peer_ur_ls.clone())).collect();
     let security =
         security.complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))?;
-    let dialer = Dialer { tls: security.to_members.clone(), source: config.peer_source };
+    let dialer = Dialer::new(config, security.to_members.clone());
     let peers = Arc::new(Peers::new(others, dialer));
     let voters = state.started.voters.clone().map(|voters| {
         let (sender, voters) = watch::channel(voters);
@@ -208,7 +207,8 @@ async fn serve_ports(
     // Peer connections never close on their own, so do not wait for them.
     let end = (stopped.clone(), Duration::ZERO);
     let shares = descriptors::shares();
-    let connections = limits::Connections::of_members(shares.members, None);
+    let connections =
+        limits::Connections::of_members(shares.members, None).with_timeouts(peers.dialer.scale());
     let connections = Connections::new("members", connections);
     runtime.spawn(critical(Arc::clone(&connections).close_silent()));
     let port = PeerPort::new(member, Arc::clone(peers), acceptor, Arc::clone(&connections));

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_common::clock::TICK;
-use quorate_common::net::tcp::Dialer;
 use quorate_common::url::{Url, urls_are_equivalent};
 use quorate_common::version;
 use quorate_core::api::etcdserverpb::Member;
@@ -21,13 +20,13 @@ use quorate_core::startup::{RunningCluster, Search, SearchStep};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
 use tokio::sync::watch::Sender;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::config::{Config, url_strings};
 use crate::datadir::rejection::{Advice, WITHOUT_QUORUM};
 use crate::diagnostics::waiting::Waiting;
 use crate::error::{Error, ErrorKind};
-use crate::link::Peers;
+use crate::link::{Dialer, Peers};
 use crate::peer::http_request::is_etcd;
 use crate::peer::members_request;
 
@@ -101,7 +100,7 @@ pub async fn find_cluster(
 }
 
 async fn runs_etcd(url: &Url, dialer: &Dialer) -> bool {
-    timeout(5 * POLL_INTERVAL, is_etcd(url, dialer)).await.unwrap_or(false)
+    dialer.wait(5 * POLL_INTERVAL, is_etcd(url, dialer)).await.unwrap_or(false)
 }
 
 fn added_to_etcd(url: &Url) -> String {

@@ -104,8 +104,13 @@ fn load(
     }
     let Files { member, mut wal, snapshots, storage, .. } = files;
     wal.close_all(); // The WAL thread keeps the last files open, and a marker is not a segment.
-    let directory =
-        Arc::new(DirectoryIdentity::new(&started, data, member, Advice::new(config, Some(own))));
+    let directory = Arc::new(DirectoryIdentity::new(
+        &started,
+        data,
+        member,
+        Advice::new(config, Some(own)),
+        config.election,
+    ));
     let storage = storage.expect("the planner opens the backend");
     Ok(DurableState { started, storage, disk: wal, snap: snapshots, directory })
 }

@@ -15,7 +15,6 @@ use quorate_common::descriptors;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::{Handler, Port, Settings};
-use quorate_common::net::tcp::Dialer;
 use quorate_common::tls::server::SharedServer;
 use quorate_core::limits;
 use tokio::sync::watch;
@@ -25,6 +24,7 @@ use super::security::{Security, tls_client, tls_server};
 use crate::config::{Config, PortTls};
 use crate::diagnostics::waiting::Waiting;
 use crate::error::Error;
+use crate::link::Dialer;
 use crate::transport::sockets::{Ports, Runtimes};
 use crate::transport::starting::{PortKind, StartingPort};
 
@@ -69,7 +69,7 @@ impl StartupListeners<'_> {
         if needs_tls && tls.is_none() {
             tls = Some(tls_client(&self.config.peer_tls, &self.config.data_dir)?);
         }
-        Ok(Dialer { tls, source: self.config.peer_source })
+        Ok(Dialer::new(self.config, tls))
     }
 
     fn open(

@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use quorate_common::net::listener::Port;
 use quorate_common::url::Url;
+use quorate_core::link::TimeoutScale;
 use tokio::runtime::Runtime;
 
 use crate::config::{Config, url_strings};
@@ -47,7 +48,8 @@ impl Ports {
                 Port::bind(&config.listen_peer, "--listen-peer-urls").or_kind(ErrorKind::Listen)?
             }
         };
-        Ok(Self { clients, metrics, peers: peers.for_peers() })
+        let peers = peers.for_peers().with_timeouts(TimeoutScale::new(config.election));
+        Ok(Self { clients, metrics, peers })
     }
 
     /// Replaces port 0 in the URLs that the member advertises.

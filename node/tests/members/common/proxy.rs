@@ -1,6 +1,6 @@
-//! A TCP proxy that can drop its connections while the server keeps running.
+//! A TCP proxy that can drop its connections or alter their data while the server keeps running.
 
-use std::io::{Read, Write, copy};
+use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
@@ -14,6 +14,11 @@ pub struct Proxy {
 impl Proxy {
     /// Forwards to this address.
     pub fn to(server: String) -> Self {
+        Self::filtering(server, |_| ())
+    }
+
+    /// Passes the bytes of each read to `filter`, which may change or delay them.
+    pub fn filtering(server: String, filter: fn(&mut [u8])) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let connections = Arc::new(Mutex::new(Vec::new()));
@@ -27,7 +32,7 @@ impl Proxy {
                 for (from, to) in
                     ends.map(|(a, b)| (a.try_clone().unwrap(), b.try_clone().unwrap()))
                 {
-                    std::thread::spawn(move || forward(&from, &to));
+                    std::thread::spawn(move || forward(&from, &to, filter));
                 }
                 known.lock().unwrap().extend([client, server]);
             }
@@ -55,8 +60,8 @@ impl Proxy {
                     server.write_all(&head).unwrap();
                 }
                 let (to_client, to_server) = (client.try_clone(), server.try_clone());
-                std::thread::spawn(move || forward(&client, &to_server.unwrap()));
-                std::thread::spawn(move || forward(&server, &to_client.unwrap()));
+                std::thread::spawn(move || forward(&client, &to_server.unwrap(), |_| ()));
+                std::thread::spawn(move || forward(&server, &to_client.unwrap(), |_| ()));
             }
         });
         address
@@ -70,7 +75,13 @@ impl Proxy {
     }
 }
 
-fn forward(mut from: &TcpStream, mut to: &TcpStream) {
-    copy(&mut from, &mut to).ok();
+fn forward(mut from: &TcpStream, mut to: &TcpStream, filter: fn(&mut [u8])) {
+    let mut buffer = [0; 8192];
+    while let Ok(length @ 1..) = from.read(&mut buffer) {
+        filter(&mut buffer[..length]);
+        if to.write_all(&buffer[..length]).is_err() {
+            break;
+        }
+    }
     to.shutdown(Shutdown::Both).ok();
 }

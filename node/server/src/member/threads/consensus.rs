@@ -198,6 +198,9 @@ impl Driver {
         }
         if let Some(ticks) = elapsed {
             self.disks.tick(member, &mut self.consensus, &self.peers, ticks);
+            for (peer, link) in &*self.peers.links() {
+                self.consensus.report_channel(*peer, link.tick());
+            }
         }
         log_inputs(&inputs);
         self.batching.note_inputs(&inputs);
@@ -236,7 +239,7 @@ impl Driver {
         self.logged.update(member.identity.member, &view);
         member.status.publish(view, member.space.is_paused());
         self.downstream.apply.submit(round.install, round.apply, context);
-        self.peers.send(&round.sends);
+        self.peers.send(round.sends);
         self.downstream.orders.push_all(round.orders);
         member.waiters.complete_from(context, round.answers);
     }

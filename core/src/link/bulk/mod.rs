@@ -1,0 +1,235 @@
+//! Carries entries, forwarded proposals and snapshots to one peer without delaying other messages.
+//!
+//! ```text
+//!   bulk messages --> queue --window--> fragment | heartbeat | fragment | request --> reassembly
+//!                       ^                                                   |
+//!                       +--------------------- acknowledgment --------------+
+//! ```
+//! The driver writes all other messages at once. They wait only for the fragments that are already
+//! on the connection, and the window keeps those to one round trip plus a small queue.
+//!
+//! A channel connects two processes, and outlives their connections: on a new route it resumes from
+//! the last acknowledged byte. It gives up after a minute without progress. Until then its status
+//! keeps Raft from resending anything that is still in transit.
+//!
+//! Invariants:
+//! - Bulk messages arrive whole, in order and at most once. Any of them may be dropped.
+//! - Fragments of different processes are never combined.
+
+mod queue;
+mod reassembly;
+#[cfg(test)]
+mod tests;
+mod window;
+
+use alloc::borrow::Cow;
+use core::time::Duration;
+
+use quorate_raft::Transit;
+
+use self::queue::Queue;
+use self::reassembly::Reassembly;
+pub use self::reassembly::{MAX_MESSAGE_BYTES, Oversized};
+use self::window::Window;
+use super::TimeoutScale;
+use crate::member::{RETRY_INTERVAL, request_timeout};
+use crate::raft::{Envelope, Message};
+use crate::types::Ticks;
+
+/// The server's smallest fragment, which fits one packet.
+pub const SEGMENT_BYTES: usize = 1024;
+/// The bytes that framing adds to a fragment.
+pub const FRAGMENT_OVERHEAD: usize = 25;
+/// The longest outage after which a transfer resumes.
+const MAX_OUTAGE: Duration = Duration::from_secs(60);
+/// The additional time to notice that the outage is over, and to reconnect.
+const RECONNECT_TIME: Duration = Duration::from_secs(10);
+
+/// A byte of a bulk message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Position {
+    /// The number of the message. It increases, with gaps where messages were dropped.
+    pub message: u64,
+    /// The offset in its encoding.
+    pub offset: u32,
+}
+
+/// A part of an encoded bulk message, or all of it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Fragment<'a> {
+    /// Where it starts.
+    pub start: Position,
+    /// Whether it completes the message.
+    pub is_last: bool,
+    /// The data.
+    pub bytes: &'a [u8],
+}
+
+/// A frame for the current route.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BulkFrame<'a> {
+    /// For the peer's [`Channel::on_fragment`].
+    Fragment(Fragment<'a>),
+    /// The peer returns this number over its own route, for [`Channel::on_ack`].
+    AckRequest(u64),
+}
+
+/// What consensus needs to know about a channel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ChannelStatus {
+    pub(crate) transit: Option<Transit>,
+    /// Whether a proposal that is due for a resend, or its entry, may still be in transit.
+    pub(crate) is_congested: bool,
+}
+
+/// Both directions of the bulk traffic with one peer. Times are those of any monotonic clock.
+#[derive(Debug)]
+pub struct Channel {
+    election_timeout: Duration,
+    resume_timeout: Duration,
+    /// The peer's process, if it supports fragments.
+    process: Option<u64>,
+    is_connected: bool,
+    queue: Queue,
+    window: Window,
+    reassembly: Reassembly,
+    /// When anything last arrived from the peer.
+    heard_at: Duration,
+    /// When the peer last acknowledged data, or responded with none outstanding.
+    progressed_at: Duration,
+}
+
+/// Whether a message goes through the channel. Even an empty AppendEntries does, because its
+/// rejection must prove that the earlier ones were lost.
+#[must_use]
+pub fn is_bulk(message: &Message) -> bool {
+    matches!(
+        message,
+        Message::Append { .. }
+            | Message::Forward { .. }
+            | Message::Returned { .. }
+            | Message::Snapshot { .. }
+            | Message::State { .. }
+    )
+}
+
+fn duration(ticks: Ticks) -> Duration {
+    Duration::from_millis(ticks.0 * (1000 / Ticks::from_millis(1000).0))
+}
+
+impl Channel {
+    /// Creates a channel without a route. Windows and fragments scale with `segment_bytes`.
+    #[must_use]
+    pub fn new(election_timeout: Ticks, segment_bytes: usize) -> Self {
+        Self {
+            election_timeout: duration(election_timeout),
+            resume_timeout: MAX_OUTAGE + TimeoutScale::new(election_timeout).time(RECONNECT_TIME),
+            process: None,
+            is_connected: false,
+            queue: Queue::new(duration(request_timeout(election_timeout))),
+            window: Window::new(duration(election_timeout), segment_bytes),
+            reassembly: Reassembly::default(),
+            heard_at: Duration::ZERO,
+            progressed_at: Duration::ZERO,
+        }
+    }
+
+    /// Handles a new route to `process`, or with `None` to a release without fragments.
+    pub fn connect(&mut self, process: Option<u64>, now: Duration) {
+        if self.process != process || !self.is_resumable(now) {
+            self.queue.clear();
+            self.progressed_at = now;
+        }
+        (self.process, self.is_connected) = (process, true);
+        self.queue.rewind();
+        self.window.restart(now);
+    }
+
+    /// Handles the loss of the last route.
+    pub fn disconnect(&mut self) {
+        self.is_connected = false;
+    }
+
+    /// Queues a [bulk](is_bulk) message. Returns false if it is dropped instead.
+    #[must_use]
+    pub fn push(&mut self, envelope: Envelope, now: Duration) -> bool {
+        let is_useful = self.is_connected || queue::has_data(&envelope.message);
+        is_useful && self.is_resumable(now) && self.queue.push(envelope, now)
+    }
+
+    /// Observes a message that bypasses the channel. Its term may make queued ones obsolete.
+    pub fn on_bypass(&mut self, envelope: &Envelope) {
+        if !matches!(envelope.message, Message::RequestPreVote { .. }) {
+            self.queue.observe_term(envelope.term);
+        }
+    }
+
+    /// Returns the next frame to write. Call it after any other input, whenever the connection can
+    /// take more.
+    pub fn next_frame(&mut self, now: Duration) -> Option<BulkFrame<'_>> {
+        if !self.is_connected {
+            return None;
+        }
+        self.window.decay(now);
+        if let Some(id) = self.window.request_ack(self.queue.position(), now) {
+            return Some(BulkFrame::AckRequest(id));
+        }
+        let fragment = self.queue.next_fragment(self.window.fragment_bytes()?, now)?;
+        self.window.on_sent(fragment.bytes.len() + FRAGMENT_OVERHEAD, fragment.is_last, now);
+        Some(BulkFrame::Fragment(fragment))
+    }
+
+    /// Records that any data arrived from the peer.
+    pub fn on_heard(&mut self, now: Duration) {
+        self.heard_at = now;
+        if self.window.is_empty() {
+            self.progressed_at = now;
+        }
+    }
+
+    /// Handles the response to a [`BulkFrame::AckRequest`].
+    pub fn on_ack(&mut self, id: u64, now: Duration) {
+        if let Some(position) = self.window.on_ack(id, now) {
+            self.queue.acknowledge(position);
+            self.progressed_at = now;
+        }
+    }
+
+    /// Handles a fragment from `process`. Returns the encoded message if it is now complete.
+    pub fn on_fragment<'a>(
+        &mut self,
+        process: u64,
+        fragment: Fragment<'a>,
+        now: Duration,
+    ) -> Result<Option<Cow<'a, [u8]>>, Oversized> {
+        self.reassembly.add(process, fragment, now)
+    }
+
+    /// Gives up on a peer that has made no progress, and returns the status. Call it every tick.
+    pub fn tick(&mut self, now: Duration) -> ChannelStatus {
+        if !self.is_resumable(now) {
+            self.queue.clear();
+            if !self.is_connected {
+                self.reassembly.abandon();
+            }
+            return ChannelStatus::default();
+        }
+        let is_stalled =
+            !self.is_connected || now.saturating_sub(self.heard_at) > self.election_timeout;
+        if is_stalled {
+            self.reassembly.on_stall(now);
+        }
+        let is_receiving = self.reassembly.is_active(self.election_timeout, now);
+        let oldest = self.queue.oldest().map_or(Duration::ZERO, |at| now.saturating_sub(at));
+        ChannelStatus {
+            transit: Some(Transit { is_sending: self.queue.has_data(), is_receiving, is_stalled }),
+            // Consensus rounds its own times to ticks.
+            is_congested: oldest >= duration(Ticks(RETRY_INTERVAL.0 - 2))
+                || (is_receiving && self.reassembly.is_partial()),
+        }
+    }
+
+    fn is_resumable(&self, now: Duration) -> bool {
+        self.process.is_some() && now.saturating_sub(self.progressed_at) <= self.resume_timeout
+    }
+}

@@ -1,0 +1,166 @@
+//! Limits the bulk bytes on a connection to one round trip plus a small queue.
+//!
+//! TCP fills every buffer on the path, and a heartbeat would wait behind all of them. This window
+//! uses delay instead, like FAST TCP. An acknowledgment with little ahead of it gives the base round
+//! trip, and the *target* adds an eighth of an election timeout.
+//!
+//! ```text
+//!   round trip    near the base       below the target    above it       (window unused)
+//!   window        doubles per trip    grows to fit it     shrinks to it  halves per target
+//! ```
+//! An unused window shrinks because TCP's does, so a burst would wait in the kernel. If the path
+//! gets longer, the window shrinks to its minimum, where the base is measured again.
+//!
+//! The receiver acknowledges only on request, so that many small messages share one system call.
+
+use alloc::collections::VecDeque;
+use core::time::Duration;
+
+use super::Position;
+
+/// Sizes in segments. An idle window stays just below TCP's initial one.
+const MIN_WINDOW: usize = 2;
+const INITIAL_WINDOW: usize = 6;
+const IDLE_WINDOW: usize = 12;
+const MAX_WINDOW: usize = 32 << 10;
+const MAX_FRAGMENT: usize = 64;
+/// The longest queue on a short link, however long the election timeout is.
+const MAX_QUEUE: Duration = Duration::from_millis(125);
+const MAX_REQUESTS: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    election_timeout: Duration,
+    segment: usize,
+    size: usize,
+    base_rtt: Duration,
+    in_flight: usize,
+    /// The bytes sent since the last request, and when a request is due regardless of them.
+    unrequested: usize,
+    request_at: Duration,
+    requests: VecDeque<Request>,
+    last_request: u64,
+    is_within_message: bool,
+    /// The end of the current period of one target, and the bytes acknowledged in it.
+    period_end: Duration,
+    delivered: usize,
+}
+
+/// An outstanding request for an acknowledgment.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    id: u64,
+    position: Position,
+    sent_at: Duration,
+    /// The bytes since the previous request, and all that were in flight.
+    bytes: usize,
+    in_flight: usize,
+    measures_base: bool,
+}
+
+impl Window {
+    pub fn new(election_timeout: Duration, segment: usize) -> Self {
+        Self { election_timeout, segment, size: INITIAL_WINDOW * segment, ..Self::default() }
+    }
+
+    /// Starts over on another connection.
+    pub fn restart(&mut self, now: Duration) {
+        self.size = self.size.min(IDLE_WINDOW * self.segment);
+        (self.in_flight, self.unrequested, self.delivered, self.period_end) = (0, 0, 0, now);
+        self.requests.clear();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.in_flight == 0
+    }
+
+    /// Returns the size of the next fragment, unless the window is full.
+    pub fn fragment_bytes(&self) -> Option<usize> {
+        let bytes = (self.size / 8).clamp(self.segment, MAX_FRAGMENT * self.segment);
+        (self.in_flight < self.size).then_some(bytes)
+    }
+
+    pub fn on_sent(&mut self, bytes: usize, is_last: bool, now: Duration) {
+        if self.unrequested == 0 {
+            self.request_at = now + self.max_queue();
+        }
+        self.in_flight += bytes;
+        self.unrequested += bytes;
+        self.is_within_message = !is_last;
+    }
+
+    /// Returns the ID of a request for everything before `position`, if one is due.
+    pub fn request_ack(&mut self, position: Position, now: Duration) -> Option<u64> {
+        let share = if self.is_within_message { 8 } else { 4 };
+        let is_due = self.unrequested >= self.size / share || now >= self.request_at;
+        if self.is_empty() || !is_due {
+            return None;
+        }
+        // An acknowledgment can be lost with the peer's route. A later one replaces it.
+        self.request_at = now + self.election_timeout;
+        if self.requests.len() < MAX_REQUESTS {
+            self.last_request += 1;
+            // The last fragment can exceed the window.
+            let is_minimal = self.in_flight <= 2 * MIN_WINDOW * self.segment
+                && self.size == MIN_WINDOW * self.segment;
+            self.requests.push_back(Request {
+                id: self.last_request,
+                position,
+                sent_at: now,
+                bytes: 0,
+                in_flight: self.in_flight,
+                measures_base: self.requests.is_empty() || is_minimal,
+            });
+        }
+        let request = self.requests.back_mut()?;
+        request.bytes += core::mem::take(&mut self.unrequested);
+        Some(request.id)
+    }
+
+    /// Returns the position that the peer has reached, unless the acknowledgment is stale.
+    pub fn on_ack(&mut self, id: u64, now: Duration) -> Option<Position> {
+        let index = self.requests.iter().position(|request| request.id == id)?;
+        let request = self.requests[index];
+        let bytes = self.requests.drain(..=index).map(|request| request.bytes).sum();
+        self.in_flight -= bytes;
+        self.delivered = self.delivered.saturating_add(bytes);
+        let rtt = now.saturating_sub(request.sent_at);
+        if request.measures_base || rtt < self.base_rtt {
+            self.base_rtt = rtt.min(2 * self.election_timeout);
+        }
+        self.resize(rtt, request.in_flight, bytes);
+        Some(request.position)
+    }
+
+    /// Moves toward what the link carries within the target, by at most the `acknowledged` bytes.
+    fn resize(&mut self, rtt: Duration, in_flight: usize, acknowledged: usize) {
+        let target = self.base_rtt + self.max_queue();
+        let fitting = if rtt <= self.base_rtt + self.max_queue() / 2 {
+            self.delivered.max(2 * in_flight)
+        } else {
+            (in_flight as u128 * target.as_nanos() / rtt.as_nanos()) as usize
+        };
+        let size = if rtt <= target {
+            fitting.clamp(self.size, self.size + acknowledged)
+        } else {
+            fitting.clamp(self.size.saturating_sub(acknowledged), self.size)
+        };
+        self.size = size.clamp(MIN_WINDOW * self.segment, MAX_WINDOW * self.segment);
+    }
+
+    /// Shrinks a window of which less than half was used in the last period.
+    pub fn decay(&mut self, now: Duration) {
+        if now >= self.period_end {
+            self.period_end = now + self.base_rtt + self.max_queue();
+            let used = core::mem::take(&mut self.delivered).saturating_mul(2);
+            self.size = used.max(IDLE_WINDOW * self.segment).clamp(self.size / 2, self.size);
+        }
+    }
+
+    /// Channels that share a link mistake each other's queues for distance, so a long round trip
+    /// allows only a short queue.
+    fn max_queue(&self) -> Duration {
+        let share = if self.base_rtt <= self.election_timeout / 2 { 8 } else { 32 };
+        (self.election_timeout / share).min(MAX_QUEUE.max(self.base_rtt / 2))
+    }
+}

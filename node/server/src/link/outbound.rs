@@ -1,0 +1,129 @@
+//! Frames the messages to one peer, and writes them to its active connection.
+//!
+//! A round's messages share one write, with fragments of bulk messages last. A peer before protocol
+//! 6 gets all messages whole and in order.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::link::bulk::{BulkFrame, Channel, SEGMENT_BYTES, is_bulk};
+use quorate_core::raft::Envelope;
+use quorate_core::types::Ticks;
+
+use super::frames::Framing;
+use super::writer::Writer;
+use crate::metrics::peers::Sent;
+
+/// The size at which a new bundle starts. A full backlog drops whole bundles.
+const BUNDLE_BYTES: usize = 4 << 20;
+
+/// A connection and its negotiated protocol version.
+#[derive(Clone)]
+pub struct Route {
+    pub writer: Arc<Writer>,
+    pub framing: Framing,
+    /// Identifies the process at the other end.
+    pub process: u64,
+}
+
+/// The active connection, and the channel that outlives it.
+pub struct Outbound {
+    route: Option<Route>,
+    pub channel: Channel,
+}
+
+/// Frames that are written together.
+#[derive(Default)]
+struct Bundle {
+    bytes: Vec<u8>,
+    /// The number of envelopes that are lost if the write fails.
+    count: u64,
+    /// The size of envelopes and fragments, excluding framing.
+    size: usize,
+}
+
+impl Route {
+    /// Returns the peer's process, if bulk messages go through the channel.
+    pub fn channel(&self) -> Option<u64> {
+        self.framing.has_fragments().then_some(self.process)
+    }
+
+    /// Returns whether anything was written or queued.
+    fn write(&self, bundle: &mut Bundle, metrics: &Sent) -> bool {
+        let Bundle { bytes, count, size } = std::mem::take(bundle);
+        let is_sent = !bytes.is_empty() && self.writer.send(bytes).is_ok();
+        if is_sent {
+            metrics.bytes.add(size as u64);
+        } else if count > 0 {
+            metrics.dropped.add(count);
+        }
+        is_sent
+    }
+}
+
+impl Outbound {
+    pub fn new(election_timeout: Ticks) -> Self {
+        Self { route: None, channel: Channel::new(election_timeout, SEGMENT_BYTES) }
+    }
+
+    pub fn route(&self) -> Option<&Route> {
+        self.route.as_ref()
+    }
+
+    pub fn set_route(&mut self, route: Option<Route>, now: Duration) {
+        match &route {
+            Some(route) => self.channel.connect(route.channel(), now),
+            None => self.channel.disconnect(),
+        }
+        self.route = route;
+    }
+
+    pub fn send(
+        &mut self,
+        envelopes: impl IntoIterator<Item = Envelope>,
+        metrics: &Sent,
+        now: Duration,
+    ) {
+        let mut bundle = Bundle::default();
+        let has_channel = self.route().is_none_or(|route| route.framing.has_fragments());
+        for envelope in envelopes {
+            if has_channel && is_bulk(&envelope.message) {
+                if !self.channel.push(envelope, now) {
+                    metrics.dropped.add(1);
+                }
+                continue;
+            }
+            self.channel.on_bypass(&envelope);
+            let Some(route) = &self.route else {
+                metrics.dropped.add(1);
+                continue;
+            };
+            bundle.count += 1;
+            bundle.size += route.framing.put(&envelope, &mut bundle.bytes);
+            if bundle.size >= BUNDLE_BYTES {
+                route.write(&mut bundle, metrics);
+            }
+        }
+        self.write_with_fragments(bundle, metrics, now);
+    }
+
+    /// Writes until the window or the socket is full. The connection's task continues from there.
+    fn write_with_fragments(&mut self, mut bundle: Bundle, metrics: &Sent, now: Duration) {
+        let Some(route) = &self.route else { return };
+        loop {
+            let capacity = route.writer.capacity();
+            while bundle.bytes.len() < capacity
+                && let Some(frame) = self.channel.next_frame(now)
+            {
+                if let BulkFrame::Fragment(fragment) = frame {
+                    bundle.size += fragment.bytes.len();
+                }
+                route.framing.put_bulk(frame, &mut bundle.bytes);
+            }
+            let is_complete = bundle.bytes.len() < capacity;
+            if !route.write(&mut bundle, metrics) || is_complete {
+                return;
+            }
+        }
+    }
+}
