@@ -203,10 +203,12 @@ impl Progress {
 
     /// Treats everything in flight as lost, after an election timeout without a response.
     pub(crate) fn time_out(&mut self) {
-        if self.transit.is_none() {
+        let will_resume = self.transit.is_some();
+        if !will_resume || self.catch_up.has_reached_tail() {
             self.catch_up.stop();
-        } else if self.is_in_transit() || self.snapshot().is_some() {
-            return; // The transport will resume.
+        }
+        if self.is_in_transit() || (will_resume && self.snapshot().is_some()) {
+            return;
         }
         if !self.is_probing() {
             self.become_probe(self.match_index.next());

@@ -16,6 +16,6 @@ pub struct Transit {
     pub is_sending: bool,
     /// A large message from the peer is arriving.
     pub is_receiving: bool,
-    /// Nothing arrives from the peer, but the transport still expects to resume.
+    /// The peer acknowledges nothing, but the transport still expects to resume.
     pub is_stalled: bool,
 }

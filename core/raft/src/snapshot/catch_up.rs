@@ -40,6 +40,10 @@ impl CatchUp {
         self.phase = None;
     }
 
+    pub fn has_reached_tail(&self) -> bool {
+        matches!(self.phase, Some(Phase::ReachedTail))
+    }
+
     /// If the follower is catching up, returns how many log bytes its snapshot justifies retaining.
     #[inline]
     pub fn update_allowance(&mut self, reached_tail: bool) -> Option<u64> {

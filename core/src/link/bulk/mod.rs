@@ -93,9 +93,7 @@ pub struct Channel {
     queue: Queue,
     window: Window,
     reassembly: Reassembly,
-    /// When anything last arrived from the peer.
-    heard_at: Duration,
-    /// When the peer last acknowledged data, or responded with none outstanding.
+    /// When the peer last acknowledged a request, which shows that both directions work.
     progressed_at: Duration,
 }
 
@@ -129,7 +127,6 @@ impl Channel {
             queue: Queue::new(duration(request_timeout(election_timeout))),
             window: Window::new(duration(election_timeout), segment_bytes),
             reassembly: Reassembly::default(),
-            heard_at: Duration::ZERO,
             progressed_at: Duration::ZERO,
         }
     }
@@ -167,7 +164,7 @@ impl Channel {
     /// Returns the next frame to write. Call it after any other input, whenever the connection can
     /// take more.
     pub fn next_frame(&mut self, now: Duration) -> Option<BulkFrame<'_>> {
-        if !self.is_connected {
+        if !self.is_connected || self.process.is_none() {
             return None;
         }
         self.window.decay(now);
@@ -177,14 +174,6 @@ impl Channel {
         let fragment = self.queue.next_fragment(self.window.fragment_bytes()?, now)?;
         self.window.on_sent(fragment.bytes.len() + FRAGMENT_OVERHEAD, fragment.is_last, now);
         Some(BulkFrame::Fragment(fragment))
-    }
-
-    /// Records that any data arrived from the peer.
-    pub fn on_heard(&mut self, now: Duration) {
-        self.heard_at = now;
-        if self.window.is_empty() {
-            self.progressed_at = now;
-        }
     }
 
     /// Handles the response to a [`BulkFrame::AckRequest`].
@@ -214,8 +203,8 @@ impl Channel {
             }
             return ChannelStatus::default();
         }
-        let is_stalled =
-            !self.is_connected || now.saturating_sub(self.heard_at) > self.election_timeout;
+        let is_stalled = !self.is_connected
+            || now.saturating_sub(self.progressed_at) > 2 * self.election_timeout;
         if is_stalled {
             self.reassembly.on_stall(now);
         }

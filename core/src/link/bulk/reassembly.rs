@@ -64,7 +64,7 @@ impl Reassembly {
         self.buffer = Vec::new();
     }
 
-    /// Keeps waiting for the rest of a message, because nothing else arrives either.
+    /// Keeps waiting for the rest of a message, because the whole link has stalled.
     pub fn on_stall(&mut self, now: Duration) {
         if self.is_partial() {
             self.active_at = Some(now);

@@ -68,10 +68,7 @@ impl Window {
         self.size = self.size.min(IDLE_WINDOW * self.segment);
         (self.in_flight, self.unrequested, self.delivered, self.period_end) = (0, 0, 0, now);
         self.requests.clear();
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.in_flight == 0
+        self.request_at = now + self.max_queue();
     }
 
     /// Returns the size of the next fragment, unless the window is full.
@@ -93,10 +90,10 @@ impl Window {
     pub fn request_ack(&mut self, position: Position, now: Duration) -> Option<u64> {
         let share = if self.is_within_message { 8 } else { 4 };
         let is_due = self.unrequested >= self.size / share || now >= self.request_at;
-        if self.is_empty() || !is_due {
+        if !is_due {
             return None;
         }
-        // An acknowledgment can be lost with the peer's route. A later one replaces it.
+        // Periodic requests replace lost acknowledgments, and detect a stall on an idle link.
         self.request_at = now + self.election_timeout;
         if self.requests.len() < MAX_REQUESTS {
             self.last_request += 1;

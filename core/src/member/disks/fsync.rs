@@ -37,3 +37,19 @@ impl FsyncTimer {
         self.started.map_or(Ticks(0), |started| Ticks(now.0 - started.0))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consecutive_batches_are_timed_separately() {
+        let mut timer = FsyncTimer::default();
+        timer.on_write(1, Ticks(0));
+        for batch in 1..5 {
+            timer.on_write(batch + 1, Ticks(10 * batch - 5));
+            timer.on_persisted(batch, Ticks(10 * batch));
+            assert_eq!(timer.latency(Ticks(10 * batch)), Ticks(10));
+        }
+    }
+}

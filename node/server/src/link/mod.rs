@@ -14,7 +14,6 @@ pub mod writer;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
@@ -46,8 +45,6 @@ pub struct Link {
     urls: RwLock<Vec<String>>,
     pub dialer: Dialer,
     outbound: Mutex<Outbound>,
-    /// Whether data has arrived since the last tick. Readers do not wait for the lock to say so.
-    has_received: AtomicBool,
     /// The start of the channel's clock.
     created: Instant,
     pub metrics: PeerMetrics,
@@ -115,7 +112,6 @@ impl Link {
             urls: RwLock::new(urls),
             outbound: Mutex::new(Outbound::new(dialer.election_timeout)),
             dialer,
-            has_received: AtomicBool::new(false),
             created: Instant::now(),
             metrics: PeerMetrics::default(),
         }
@@ -155,15 +151,8 @@ impl Link {
     /// Advances the channel's timers, and returns its status for consensus.
     pub fn tick(&self) -> ChannelStatus {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
-        if self.has_received.swap(false, Ordering::Relaxed) {
-            outbound.channel.on_heard(now);
-        }
         outbound.send([], &self.metrics.sent, now);
         outbound.channel.tick(now)
-    }
-
-    pub fn on_received(&self) {
-        self.has_received.store(true, Ordering::Relaxed);
     }
 
     /// Returns the encoded message that a fragment from `process` completes, if any.

@@ -109,7 +109,6 @@ impl<'a> Reader<'a> {
             } else if received > 0 && !has_received.load(Ordering::Relaxed) {
                 has_received.store(true, Ordering::Relaxed);
             }
-            self.link.on_received();
             let result = self.frames.each(|frame| {
                 match frame {
                     Frame::Envelope(bytes) => {
