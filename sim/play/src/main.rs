@@ -16,8 +16,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use clap::Parser;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -84,8 +82,8 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
         .replace("@STYLE@\n", &STYLES.concat())
         .replace("@WORKER@\n", WORKER)
         .replace("@SCRIPT@\n", &SCRIPTS.concat())
-        .replace("@LIBRARY@", &gzip_base64(library.to_string().as_bytes())?)
-        .replace("@CORE@", &gzip_base64(&core)?);
+        .replace("@LIBRARY@", &gzip_base85(library.to_string().as_bytes())?)
+        .replace("@CORE@", &gzip_base85(&core)?);
     fs::create_dir_all(&options.out)?;
     let file = options.out.join("index.html");
     fs::write(&file, &page)?;
@@ -109,10 +107,15 @@ fn read_files(folder: &Path, extension: &str) -> Result<BTreeMap<String, String>
     Ok(found)
 }
 
-fn gzip_base64(bytes: &[u8]) -> Result<String, Box<dyn Error>> {
+fn gzip_base85(bytes: &[u8]) -> Result<String, Box<dyn Error>> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
     encoder.write_all(bytes)?;
-    Ok(BASE64_STANDARD.encode(encoder.finish()?))
+    let compressed = encoder.finish()?;
+    // Leading zeros complete the first word. The digits start at `(`, and `~` replaces HTML's `<`.
+    let padded = [vec![0; compressed.len().wrapping_neg() % 4], compressed].concat();
+    let words = padded.as_chunks().0.iter().map(|word| u32::from_be_bytes(*word));
+    let digits = words.flat_map(|word| [4, 3, 2, 1, 0].map(|power| word / 85_u32.pow(power) % 85));
+    Ok(digits.map(|digit| char::from(b'(' + digit as u8)).collect::<String>().replace('<', "~"))
 }
 
 fn serve(port: u16, page: &str) -> Result<(), Box<dyn Error>> {

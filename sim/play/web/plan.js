@@ -50,7 +50,16 @@ async function through(stream, bytes) {
 }
 
 const fromBase64 = text => Uint8Array.from(atob(text), letter => letter.charCodeAt(0));
-const unpack = id => through(new DecompressionStream("gzip"), fromBase64($(id).textContent.trim()));
+// The inverse of `gzip_base85` in main.rs.
+function fromBase85(text) {
+  const digits = text.replaceAll("~", "<"), bytes = new Uint8Array(digits.length / 5 * 4), words = new DataView(bytes.buffer);
+  for (let at = 0, word = 0; at < digits.length; at++) {
+    word = (at % 5 ? word * 85 : 0) + digits.charCodeAt(at) - 40;
+    if (at % 5 === 4) words.setUint32((at - 4) / 5 * 4, word);
+  }
+  return bytes.subarray(bytes.findIndex(byte => byte));
+}
+const unpack = id => through(new DecompressionStream("gzip"), fromBase85($(id).textContent.trim()));
 
 async function linkOf(text) {
   const bytes = await through(new CompressionStream("deflate-raw"), new TextEncoder().encode(text));
