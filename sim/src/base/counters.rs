@@ -407,6 +407,10 @@ counters! {
     FullDiskTransfers = "full disk transfers",
     /// Leadership transfers that a stalled WAL or store caused.
     StallTransfers = "stall transfers",
+    /// Times that a stream stalled until a retransmission.
+    StreamStalls = "stream stalls",
+    /// Bulk messages that arrived in several fragments.
+    FragmentedMessages = "fragmented messages",
 }
 
 impl Counter {

@@ -104,12 +104,13 @@ pub fn begin_admission(
     mut started: Box<Started>,
 ) -> Check {
     let settings = &cluster.plan.settings;
+    let scale = settings.timeout_scale();
     let was_introduced = !settings.bootstrap && member < settings.members as usize;
     if was_introduced && !cluster.hosts[member].data_lost && !started.roster.has_joined() {
         started.roster.join();
         save(cluster, hooks.checker, member, &started.roster);
     }
-    let admission = Admission::new(&started, None);
+    let admission = Admission::new(&started, None).with_timeouts(scale);
     let state = admission.state();
     let Some(process) = &mut cluster.hosts[member].process else { return Ok(()) };
     let boot = process.boot;
@@ -120,7 +121,7 @@ pub fn begin_admission(
     process.stage = Stage::Waiting(started);
     if cluster.hosts.len() == 1 {
         // No other machine could dial it, so the idle time is skipped.
-        return step_admission(cluster, hooks, member, Input::Tick(LISTEN));
+        return step_admission(cluster, hooks, member, Input::Tick(scale.ticks(LISTEN)));
     }
     cluster.log(format_args!("{} waits: {state:?}", Name(member)));
     cluster.schedule_after(1, Event::JoinTick { host: member, boot });

@@ -234,6 +234,7 @@ fn assemble(
             SnapshotFiles::default(),
         ),
         installed_revision: None,
+        installed_at: None,
         hub,
         streams: StreamQueues::default(),
         waiters,

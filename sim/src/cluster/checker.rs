@@ -187,6 +187,8 @@ observations! {
     fn on_compactor_step(member: usize, input: CompactionInput, step: &CompactionStep);
     /// The applier is about to queue changes for the watch hub.
     fn before_publish(member: usize);
+    /// It has stopped queueing them, so the hub must read them from history.
+    fn on_backlog_closed(member: usize);
     /// The watch hub is about to handle these inputs.
     fn on_hub_inputs(member: usize, inputs: &VecDeque<WatchInput>);
     /// It has handled the first `taken` of them.

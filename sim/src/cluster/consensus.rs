@@ -17,7 +17,9 @@ use super::event::Event;
 use super::hooks::Hooks;
 use super::links::{self, Route};
 use super::symptoms::Symptom;
-use super::{Cluster, Name, admission, disk_reports, late_responses, lifecycle, router, watch_hub};
+use super::{
+    Cluster, Name, admission, disk_reports, late_responses, lifecycle, router, streams, watch_hub,
+};
 use crate::base::counters::Counter;
 use crate::base::fate::fold;
 use crate::base::ids::index_of;
@@ -32,9 +34,13 @@ pub type Arrival = (usize, Term, Micros);
 /// Delivers a peer message to its recipient's inbox.
 pub fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
     let Some((envelope, over, sent)) = cluster.network.arrive(message) else { return };
-    if over.is_some_and(|end| !links::on_receive(cluster, hooks, end)) {
-        return;
+    if over.is_none_or(|end| links::on_receive(cluster, hooks, end)) {
+        receive(cluster, hooks, envelope, sent);
     }
+}
+
+/// Queues a message that has arrived at its recipient's machine.
+pub fn receive(cluster: &mut Cluster, hooks: &mut Hooks, envelope: Envelope, sent: Micros) {
     let member = index_of(envelope.to);
     cluster.report(hooks.checker.on_deliver(cluster, member, &envelope));
     if !admission::accepts_messages(cluster, hooks, index_of(envelope.from), member) {
@@ -106,6 +112,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     cluster.member_times[member].advance(Ticks(ticks));
     if ticks > 0 {
         disk_reports::tick(cluster, hooks, member, Ticks(ticks));
+        streams::tick(cluster, member);
     }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let round = running.consensus.drain(inputs.drain(..));
@@ -223,6 +230,9 @@ fn record_writes(
 
 pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
     cluster.out.symptoms.note(member, Symptom::SendsTo(index_of(envelope.to)));
+    if cluster.plan.settings.peer_streams {
+        return streams::send(cluster, member, envelope, size);
+    }
     let over = match links::route(cluster, member, index_of(envelope.to)) {
         Route::Any => None,
         Route::Over(end) => Some(end),

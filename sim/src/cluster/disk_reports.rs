@@ -9,7 +9,7 @@ use quorate_core::types::{Index, NodeId, Ticks};
 
 use super::hooks::Hooks;
 use super::member_time::MemberTime;
-use super::{Cluster, Name, disk_space, links, router};
+use super::{Cluster, Name, disk_space, links, router, streams};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::spec;
@@ -19,6 +19,7 @@ use crate::base::time::{Micros, Span, TICK};
 #[derive(Debug, Default)]
 pub struct Disks {
     pub state: SpaceState,
+    pub needs_snapshot: bool,
     /// For the checkers: the last delivered report of each peer, and when it was delivered.
     pub delivered: BTreeMap<NodeId, (Facts, MemberTime)>,
     /// Whether the reports before its last decision could justify a pause: it has space and hears
@@ -48,6 +49,11 @@ struct InFlight {
 }
 
 impl Disks {
+    /// Keeps a report that has arrived on a stream for the next tick.
+    pub fn receive(&mut self, sender: NodeId, report: DiskReport, facts: Facts) {
+        self.incoming.push(InFlight { arrival: 0, sender, report: Some(report), facts });
+    }
+
     pub fn is_paused(&self) -> bool {
         self.state == SpaceState::Paused
     }
@@ -76,6 +82,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
     let (disks, in_use) = ([data.measured, wal.measured], running.store.size_in_use());
     let output = running.consensus.tick_disks(ticks, disks, in_use);
     let before = std::mem::replace(&mut running.disks.state, output.state);
+    running.disks.needs_snapshot = output.needs_snapshot;
     let rejections = running.waiters.set_space_state(output.state);
     if (before == SpaceState::Paused) != running.disks.is_paused() {
         let is_paused = running.disks.is_paused();
@@ -137,7 +144,9 @@ fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
             sender.map(|it| DiskReport::decode(&it.consensus.disk_report(id(peer)).encode()));
         let theirs = sender.and_then(|it| it.disks.delivered.get(&id(peer)));
         let facts = theirs.map_or(facts, |(it, _)| Facts { recipient_last: it.last, ..facts });
-        if links::has_live_route(cluster, member, peer)
+        if let Some(report) = report.filter(|_| cluster.plan.settings.peer_streams) {
+            streams::send_frame(cluster, member, peer, streams::Frame::DiskReport(report, facts));
+        } else if links::has_live_route(cluster, member, peer)
             && let Some(arrival) = cluster.network.report_arrival(cluster.now, member, peer)
             && let Some(running) = cluster.hosts[peer].running()
         {

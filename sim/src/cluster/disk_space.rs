@@ -60,9 +60,12 @@ pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
         let disk = run.named(name).of(member as u64);
         let (size, reserve) = DISKS[disk.below(DISKS.len() as u64) as usize];
         let period = disk.of(cluster.now / PERIOD);
-        let is_low = |fault: &u32| (run.of((*fault).into()).below(2) == 0) == (name == "data");
+        let wal_bytes = cluster.plan.settings.low_wal_space_bytes;
+        let is_of_data = |fault: u32| wal_bytes == 0 && run.of(fault.into()).below(2) == 0;
+        let is_low = |fault: &u32| is_of_data(*fault) == (name == "data");
+        let low = if wal_bytes == 0 { reserve / 2 } else { wal_bytes };
         let (free, merging) = match quota(cluster) {
-            _ if cluster.hosts[member].low_space.iter().any(is_low) => (reserve / 2, 0),
+            _ if cluster.hosts[member].low_space.iter().any(is_low) => (low, 0),
             // Ranges from slightly below the reserve to about the reserve plus the quota.
             Some(quota) if fills && period.happens(NEARLY_FULL_PPM) => {
                 let free = reserve - KV_OVERHEAD + period.named("free").below(quota.min(MIB));

@@ -167,6 +167,8 @@ pub enum Event {
         /// What happens.
         event: ReadEvent,
     },
+    /// A frame that was written at this end of a stream arrives, or is retransmitted.
+    Stream(End),
 }
 
 /// An event of the load, response or slow reader with the given number.
@@ -229,6 +231,7 @@ impl Event {
             | Self::Read { host, .. } => Location::Actor(host, Actor::Router),
             Self::Deliver(_)
             | Self::Signal(_)
+            | Self::Stream(_)
             | Self::JoinTick { .. }
             | Self::JoinRequest(_)
             | Self::JoinResponse(..)

@@ -190,6 +190,7 @@ pub struct Running {
     pub snapshots: Snapshots,
     /// The revision of the last snapshot that this process has installed.
     pub installed_revision: Option<i64>,
+    pub installed_at: Option<Micros>,
     pub hub: HubActor,
     pub streams: StreamQueues,
 

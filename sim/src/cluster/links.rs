@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::link::bulk::Channel;
 use quorate_core::link::{ConnectionId, Input, Link, LinkNotice, Output, TWO_WAY};
 use quorate_core::member;
 use quorate_core::types::Ticks;
@@ -13,7 +14,7 @@ use super::checker::LinkEvent;
 use super::event::Event;
 use super::hooks::Hooks;
 use super::symptoms::Symptom;
-use super::{Cluster, Name, feature_levels, passwords};
+use super::{Cluster, Name, feature_levels, passwords, streams};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
@@ -29,7 +30,7 @@ const RETRY_DELAY: Micros = 20 * MILLI;
 /// After the faults, members that can dial each other must be connected within this time. It takes
 /// up to 3 s to notice that a connection is dead or that an attempt has failed. After a pause the
 /// next attempt must succeed.
-pub const RECONNECT_TIMEOUT: Micros = 6 * SECOND;
+const RECONNECT_TIMEOUT: Micros = 6 * SECOND;
 /// The maximum number of accepted connections whose handshake has not begun.
 pub const SILENT_CONNECTIONS: usize = 16;
 
@@ -41,7 +42,8 @@ pub struct PeerLink {
     accepted: u64,
     /// The last attempt that the peer has accepted.
     dialled: Option<u64>,
-    route: Option<End>,
+    pub route: Option<End>,
+    pub channel: Channel,
     /// The peer's URLs, once the store lists it.
     urls: Option<Vec<String>>,
 }
@@ -62,7 +64,13 @@ pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerL
         return BTreeMap::new();
     }
     let peer_link = || PeerLink {
-        link: Link::new(peer_urls(cluster), None).with_prompt_redial(),
+        link: Link::new(peer_urls(cluster), None)
+            .with_prompt_redial()
+            .with_timeouts(cluster.plan.settings.timeout_scale()),
+        channel: Channel::new(
+            cluster.election_timeout(),
+            cluster.plan.settings.packet_bytes as usize,
+        ),
         open: BTreeMap::new(),
         accepted: 0,
         dialled: None,
@@ -280,10 +288,14 @@ fn route_to(cluster: &Cluster, member: usize, peer: usize) -> Option<End> {
 
 /// Whether the deadline for reconnecting after the faults has passed.
 pub fn must_be_connected(cluster: &Cluster) -> bool {
-    cluster.now > cluster.plan.settings.duration + RECONNECT_TIMEOUT
+    cluster.now > cluster.plan.settings.duration + reconnect_timeout(cluster)
 }
 
-fn peer_link(cluster: &mut Cluster, member: usize, peer: usize) -> Option<&mut PeerLink> {
+pub fn reconnect_timeout(cluster: &Cluster) -> Micros {
+    cluster.plan.settings.timeout_scale().number(RECONNECT_TIMEOUT)
+}
+
+pub fn peer_link(cluster: &mut Cluster, member: usize, peer: usize) -> Option<&mut PeerLink> {
     cluster.hosts[member].running()?.peer_links.get_mut(&peer)
 }
 
@@ -312,6 +324,7 @@ fn handle_output(
         Output::Dial { attempt, address } => dial(cluster, hooks, member, peer, (attempt, address)),
         Output::Route(id) => {
             peer_link.route = id.and_then(|id| peer_link.open.get(&id).copied());
+            streams::on_route(cluster, member, peer);
             let (from, to) = (Name(member), Name(peer));
             match id {
                 None => {
@@ -326,7 +339,10 @@ fn handle_output(
             }
         }
         Output::Beat(id, beat) => {
-            if let Some(end) = peer_link.open.get(&id).copied() {
+            let Some(end) = peer_link.open.get(&id).copied() else { return };
+            if cluster.plan.settings.peer_streams {
+                streams::write(cluster, end, streams::Frame::Beat(beat));
+            } else {
                 send_signal(cluster, end, Signal::Beat(beat));
             }
         }
@@ -411,6 +427,12 @@ fn on_incoming(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let id = ConnectionId::Accepted(number);
     peer_link.open.insert(id, end);
     cluster.network.connections.accept(end, EndOwner { host, boot, id });
+    if [host, peer]
+        .iter()
+        .all(|it| cluster.plan.settings.bulk_fragments && !cluster.runs_old_release(*it))
+    {
+        cluster.network.connections.enable_fragments(end);
+    }
     schedule_signal(cluster, end.other(), Signal::Reached, MILLI / 10);
     if !send_signal(cluster, end, Signal::Agreed) {
         cluster.network.connections.mark_unanswered(end);
@@ -462,7 +484,7 @@ fn reset(cluster: &mut Cluster, end: End) {
     }
 }
 
-fn schedule_signal(cluster: &mut Cluster, end: End, signal: Signal, span: Micros) {
+pub fn schedule_signal(cluster: &mut Cluster, end: End, signal: Signal, span: Micros) {
     cluster.network.connections.put(end, signal);
     cluster.schedule_after(span, Event::Signal(end));
 }

@@ -59,6 +59,7 @@ pub mod router;
 pub mod slow_readers;
 mod snapshotter;
 mod stream_queues;
+pub mod streams;
 mod sweeper;
 pub mod symptoms;
 pub mod timeline;
@@ -93,6 +94,7 @@ use crate::base::time::Micros;
 use crate::base::trace::{Reader, Trace};
 use crate::base::violation::Violation;
 use crate::env::network::Network;
+use crate::env::network::streams::Streams;
 use crate::plan::types::{Actor, FaultKind, Plan};
 
 /// The id of the cluster in every run.
@@ -111,6 +113,7 @@ pub struct Cluster {
     levels: Vec<ProcessLevels>,
     pub introduced: AcceptedStarts,
     late_responses: LateResponses,
+    pub streams: Streams<streams::Frame>,
     /// The model of every Raft log. It checks Raft's safety properties as it is updated.
     pub raft_model: Box<dyn RaftModel>,
     pub ledger: Ledger,
@@ -138,6 +141,7 @@ impl Cluster {
             releases: Releases::default(),
             levels: vec![ProcessLevels::default(); machines],
             introduced: AcceptedStarts::new(),
+            streams: Streams::new(&plan.settings),
             late_responses: LateResponses::default(),
             raft_model: Box::new(new_model((members, machines), hard, &bootstrap_entry(members))),
             ledger: Ledger::default(),

@@ -174,7 +174,8 @@ fn space_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> Snapshot
         return SnapshotSpace { free: 0, store: 0 };
     }
     let [data, wal] = disk_space::file_systems(cluster, member).map(|disk| disk.measured);
-    let free = disk_space::state(cluster, member).free_for_snapshot(data, wal, offset);
+    let is_needed = host.as_running().is_some_and(|it| it.disks.needs_snapshot);
+    let free = disk_space::state(cluster, member).free_for_chunk(is_needed, [data, wal], offset);
     SnapshotSpace { free, store: 0 }
 }
 
@@ -331,6 +332,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     std::mem::replace(&mut running.history, history).clear();
     running.readers.on_install();
     running.streams.on_install();
+    running.installed_at = Some(cluster.now);
     running.installed_revision = Some(running.store.revision());
     running.held.note_blocked(false, Duration::from_micros(cluster.now));
     let loads = running.loads.len() + running.loader.len();

@@ -185,6 +185,9 @@ pub fn publish(
     }
     let closed = was_open && !running.hub.backlog.is_open();
     cluster.out.add(Counter::BacklogsFull, u64::from(closed));
+    if closed {
+        hooks.checker.on_backlog_closed(cluster, member)?;
+    }
     let Some(input) = input else { return Ok(()) };
     hooks.checker.before_publish(cluster, member)?;
     send(cluster, member, input);

@@ -82,7 +82,7 @@ pub fn members_in(cluster: &Cluster, role: Role, it: Option<usize>) -> Vec<usize
 pub fn partition(cluster: &mut Cluster, links: &[(usize, usize)], in_flight: InFlight) {
     cluster.network.cut(links, true);
     if in_flight == InFlight::Drops {
-        let dropped = cluster.network.drop_in_flight(links);
+        let dropped = cluster.network.drop_in_flight(links) + cluster.streams.drop_in_flight(links);
         cluster.out.add(Counter::PartitionedInFlight, dropped);
     }
     if links.is_empty() {

@@ -1,11 +1,14 @@
-//! Nothing is added to the queue of consensus or of the watch hub while it exceeds its limit.
+//! Nothing is added to the queue of consensus or of the watch hub while it exceeds its limit, and the
+//! hub's queue closes only then.
 
 use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
+use quorate_core::store::Written;
 use quorate_core::watch::WatchInput;
 
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::host::Running;
 use crate::cluster::{Cluster, Name};
 
 /// Measures the queues independently of the core.
@@ -40,11 +43,7 @@ impl Checker for BoundedQueues {
         else {
             return Ok(());
         };
-        let changes = running.hub.queued().filter_map(|input| {
-            let WatchInput::Published { changes, .. } = input else { return None };
-            Some(changes)
-        });
-        let waiting: usize = changes.flatten().map(|change| change.record.as_ref().len()).sum();
+        let waiting: usize = changes(running).map(|change| change.record.as_ref().len()).sum();
         if waiting > limit {
             let what = format!(
                 "{} has queued {waiting} bytes of events for its watchers; expected at most \
@@ -55,6 +54,28 @@ impl Checker for BoundedQueues {
         }
         Ok(())
     }
+
+    fn on_backlog_closed(&mut self, cluster: &Cluster, member: usize) -> Check {
+        let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
+        let limit = cluster.plan.settings.watch_backlog_bytes as usize;
+        let waiting: usize = changes(running).map(|it| size_of::<Written>() + it.bytes()).sum();
+        if waiting < limit {
+            let name = Name(member);
+            let what =
+                format!("{name} stops queueing events at {waiting} bytes; its limit is {limit}");
+            return Violation::of(Invariant::Efficiency, what);
+        }
+        Ok(())
+    }
+}
+
+/// The changes that are queued for the watch hub.
+fn changes(running: &Running) -> impl Iterator<Item = &Written> {
+    let batches = running.hub.queued().filter_map(|input| {
+        let WatchInput::Published { changes, .. } = input else { return None };
+        Some(changes)
+    });
+    batches.flatten()
 }
 
 /// The bytes of waiting commands from other members, counted independently of the core.

@@ -23,7 +23,7 @@ use crate::base::ids::index_of;
 use crate::base::time::{MILLI, Micros, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
-use crate::cluster::links::{self, RECONNECT_TIMEOUT};
+use crate::cluster::links;
 use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
@@ -204,7 +204,7 @@ impl Checker for Efficiency {
         let has_reconnected = cluster
             .timeline
             .reconnected_at
-            .is_none_or(|then| cluster.now > then + RECONNECT_TIMEOUT);
+            .is_none_or(|then| cluster.now > then + links::reconnect_timeout(cluster));
         let settled = links::must_be_connected(cluster) && has_reconnected && cluster.is_stable();
         let is_due = settled && !cluster.plan.settings.has_availability_check();
         if is_due {

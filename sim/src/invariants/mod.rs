@@ -53,6 +53,7 @@ mod restart;
 mod restore;
 mod results;
 mod retention;
+mod slow_links;
 mod snapshot_transfer;
 mod stepped_apply;
 mod transfers;
@@ -82,6 +83,7 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(restart::Restart)
         .and(efficiency::Efficiency::default())
         .and(availability::Availability::default())
+        .and(slow_links::SlowLinks::default())
         .and(isolation::Isolation::default())
         .and(election_timeout::ElectionTimeout::new(machines))
         .and(failover::Failover::new(machines))

@@ -189,7 +189,12 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         ),
         "client_timeout" => outlasts_commit(all.client_timeout),
         "peer_connections" => needs(!all.fast_failover, "fast-failover off"),
-        "rejecting_firewalls" | "undialable_member" | "dead_peer_urls" => {
+        "bulk_fragments" | "packet_bytes" => needs(all.peer_streams, "peer-streams on"),
+        "slow_link_check" => needs(all.peer_streams && all.pre_vote, "peer-streams on and pre-vote on")
+            .and(needs(all.members >= 3, "three members"))
+            .and(needs(2 * round_trip < all.election_timeout, "round trips below half of election-timeout"))
+            .and(needs(spares_the_leader(plan), "no fault, or a crash of one member from 0s for six election timeouts, and then only isolate, crash or lose-backend of that member")),
+        "peer_streams" | "rejecting_firewalls" | "undialable_member" | "dead_peer_urls" => {
             needs(all.peer_connections, "peer-connections on")
         }
         "value_cache_bytes"
@@ -254,6 +259,19 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
             )),
         _ => Ok(()),
     }
+}
+
+/// Whether all faults affect one member, which is down during the first election.
+fn spares_the_leader(plan: &Plan) -> bool {
+    use FaultKind::{Crash, Isolate, LoseBackend};
+    let Some(first) = plan.faults.first() else { return true };
+    let is_its_own = |fault: &Fault| {
+        matches!(fault.what, Crash(_) | LoseBackend(_) | Isolate { with: 0, .. })
+            && fault.what.target() == first.what.target()
+    };
+    matches!((&first.what, &first.when), (Crash(Target::Member(_)), Trigger::At(0)))
+        && first.lasts / 6 >= plan.settings.election_timeout
+        && plan.faults.iter().all(is_its_own)
 }
 
 fn is_one_bad_disk(fault: &Fault, settings: &Settings) -> bool {
@@ -321,6 +339,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
     match kind {
         Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
         | IdleConnections(_) => Ok(()),
+        Duplicate(..) if settings.peer_streams => require!(false, "needs peer-streams off"),
         LowDiskSpace(_) => require!(settings.disk_reports, "needs disk-reports on"),
         Members(..) => require!(
             settings.spare_machines > 0 || !settings.invalid_requests,

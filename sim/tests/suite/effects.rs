@@ -57,6 +57,8 @@ fn a_fault_that_is_too_small_has_no_effect() {
         "1s slow-disk 1 1",
         "1s jump 1 0",
         "0s pause 1",
+        "1s delay 1 50% 0s",
+        "1s reorder 1 50% 0s",
         "1us isolate 1 lands",
         "1s corrupt 1 snapshot",
     ] {

@@ -48,6 +48,7 @@ mod reads;
 mod regressions;
 mod replay;
 mod shrinking;
+mod slow_links;
 mod startup;
 mod summaries;
 

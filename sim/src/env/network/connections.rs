@@ -70,6 +70,9 @@ struct Connection {
     muted: [bool; 2],
     /// Whether the handshake response was lost, so the dialer will abandon the connection.
     unanswered: bool,
+    /// The boot numbers of the two processes, which outlast their ownership.
+    boots: [u64; 2],
+    has_fragments: bool,
     sent: u64,
     /// What is in flight to each of the two ends, in the order in which it was sent.
     signals: [VecDeque<Signal>; 2],
@@ -119,16 +122,43 @@ impl Connections {
         let (owners, hosts) = ([Some(dialler), None], [dialler.host, to]);
         let (muted, unanswered) = ([false; 2], false);
         let signals = Default::default();
-        self.all.push(Connection { rng, owners, hosts, muted, unanswered, sent: 0, signals });
+        self.all.push(Connection {
+            rng,
+            owners,
+            hosts,
+            muted,
+            unanswered,
+            boots: [dialler.boot, 0],
+            has_fragments: false,
+            sent: 0,
+            signals,
+        });
         End { connection: self.all.len() - 1, side: 0 }
     }
 
     /// Accepts a connection. It becomes one-way if either member has a one-way fault.
     pub fn accept(&mut self, end: End, owner: EndOwner) {
         self.all[end.connection].owners[end.side] = Some(owner);
+        self.all[end.connection].boots[end.side] = owner.boot;
         if self.all[end.connection].hosts.iter().any(|host| self.one_way[*host] > 0) {
             self.mute_one_side(end.connection);
         }
+    }
+
+    /// Records that the handshake has negotiated fragments.
+    pub(crate) fn enable_fragments(&mut self, end: End) {
+        self.all[end.connection].has_fragments = true;
+    }
+
+    /// Returns the process at an end, if the connection carries fragments.
+    pub(crate) fn channel_process(&self, end: End) -> Option<u64> {
+        let connection = &self.all[end.connection];
+        connection.has_fragments.then_some(connection.boots[end.side])
+    }
+
+    /// Returns the source of random decisions about what is sent from an end.
+    pub(super) fn fate(&self, end: End) -> Fate {
+        self.all[end.connection].rng.of(end.side as u64)
     }
 
     /// Records that the handshake response was lost.

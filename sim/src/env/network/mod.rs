@@ -9,7 +9,8 @@
 //! consists of its link, kind, term, index or round, and the number of earlier messages that match
 //! in all of these. Each fault also decides independently. So removing a fault or a message from a
 //! plan does not affect the others. Without faults, a link preserves order, like TCP. With a
-//! `bandwidth`, each message also waits until earlier ones have been sent.
+//! `bandwidth`, each message also waits until earlier ones have been sent. In plans with
+//! `peer-streams`, `streams.rs` carries the messages over these links instead.
 //!
 //! Invariants:
 //! - The outcome for a message depends on the seed, its identity and the faults on its link. Only a
@@ -18,6 +19,7 @@
 
 pub mod connections;
 mod latencies;
+pub(crate) mod streams;
 
 use std::num::NonZeroU64;
 
@@ -169,11 +171,7 @@ impl Network {
         if over.is_some_and(|end| !self.connections.carries(end)) {
             return counters.count(Counter::Muted);
         }
-        let disturbance = self.disturbance(rng, from, to);
-        for fault in self.link_faults.iter_mut().filter(|fault| !fault.has_hit) {
-            let applies = fault.kind == Kind::Loss || !disturbance.lost;
-            fault.has_hit = applies && fault.roll(rng, from, to).is_some();
-        }
+        let disturbance = self.disturb(rng, from, to);
         if disturbance.lost {
             return counters.count(Counter::Lost);
         }
@@ -311,6 +309,16 @@ impl Network {
         let copy = self.copies.entry(rng.number()).or_insert(0);
         *copy += 1;
         rng.of(u64::from(*copy))
+    }
+
+    /// Decides what the faults do to a message, and records which of them had an effect.
+    fn disturb(&mut self, rng: Fate, from: usize, to: usize) -> Disturbance {
+        let disturbance = self.disturbance(rng, from, to);
+        for fault in self.link_faults.iter_mut().filter(|fault| !fault.has_hit) {
+            let applies = fault.kind == Kind::Loss || !disturbance.lost;
+            fault.has_hit = applies && fault.roll(rng, from, to).is_some();
+        }
+        disturbance
     }
 
     fn disturbance(&self, rng: Fate, from: usize, to: usize) -> Disturbance {

@@ -28,7 +28,7 @@ use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::Hooks;
 use crate::cluster::timeline::{self, Disturbance, STAGE_TIMEOUTS, Stage};
-use crate::cluster::{Cluster, Name, links, process};
+use crate::cluster::{Cluster, Name, links, process, streams};
 use crate::faults::partitions::links_around;
 use crate::plan::types::AvailabilityCheck::{
     LeaderPowerLoss, LostForwards, LostMixedForwards, MuteTransferee,
@@ -84,6 +84,11 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
         Stage::Chosen => {
             let around = links_around(cluster.hosts.len(), &[follower], Direction::Both);
             cluster.network.cut(&around, false);
+            if streams::holds_timeout_now(cluster) {
+                // The partition has only delayed the requested transfer.
+                timeline::expect_transfer(cluster);
+                cluster.timeline.transfer_at = Some(cluster.now);
+            }
             (Stage::Back, follower)
         }
         Stage::Back if matches!(check, LostForwards | LostMixedForwards) => {
@@ -127,6 +132,8 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
         }
         Stage::Over => return,
     };
+    // The stages expect a healed link to work at once.
+    streams::retransmit_now(cluster);
     enter_stage(cluster, disturbed, next);
     if matches!(
         next,

@@ -182,7 +182,9 @@ impl Liveness {
                 )
             }
             Phase::Lapsing(_) => Phase::Watching(deadline, cluster.newest_revision()),
-            Phase::Watching(..) | Phase::Settling(_) => Phase::Settling(deadline),
+            Phase::Watching(..) | Phase::Settling(_) => {
+                Phase::Settling(deadline + resume_time(cluster))
+            }
         };
         cluster.log(format_args!("phase {}", cluster.timeline.phase.name()));
     }
@@ -207,6 +209,14 @@ fn deadline(cluster: &Cluster) -> Micros {
         + PHASE_ELECTION_TIMEOUTS * settings.election_timeout.max(settings.max_election_timeout / 2)
         + settings.client_timeout
         + PHASE_EXTRA_TIME
+}
+
+/// How long members may hold a snapshot for a peer that has stopped for good, in case it reconnects.
+fn resume_time(cluster: &Cluster) -> Micros {
+    let settings = &cluster.plan.settings;
+    let has_stopped = cluster.hosts.iter().any(|host| host.retired && host.boots > 0);
+    let time = 60 * SECOND + settings.timeout_scale().number(10 * SECOND);
+    if settings.bulk_fragments && has_stopped { time } else { 0 }
 }
 
 /// Whether all leases that should have expired are gone.

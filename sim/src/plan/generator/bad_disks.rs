@@ -35,6 +35,15 @@ impl Plan {
         }
         self
     }
+
+    /// Leaves so little space in some plans that a paused member's backlog does not fit.
+    pub(super) fn with_tight_wal_disks(mut self) -> Self {
+        let is_low = self.faults.iter().any(|it| matches!(it.what, FaultKind::LowDiskSpace(_)));
+        if is_low && Fate::new(self.settings.seed, "tight WAL disk").below(2) == 0 {
+            self.settings.low_wal_space_bytes = 1000;
+        }
+        self
+    }
 }
 
 fn single_fault(seed: u64, rng: Fate) -> Plan {

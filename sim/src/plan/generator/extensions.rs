@@ -19,6 +19,9 @@ impl Plan {
         self.with_small_responses()
             .with_raft_switches()
             .with_timely_copies()
+            .with_tight_wal_disks()
+            .with_streams()
+            .with_thin_links(density)
             .with_slow_leaders(density)
             .with_stalled_clients(density)
     }

@@ -2,13 +2,18 @@
 //! peer lacks, or what a user of the libraries can omit.
 
 use crate::base::fate::Fate;
-use crate::plan::types::{Limit, Plan, Settings};
+use crate::base::time::MILLI;
+use crate::plan::types::{FaultKind, Limit, Plan, Settings};
 
 /// Everything that the server cannot turn off. A new mechanism is off in plan files, and on here.
-pub(super) const SERVER: Settings = Settings::DEFAULT;
+pub(super) const SERVER: Settings =
+    Settings { peer_streams: true, bulk_fragments: true, ..Settings::DEFAULT };
 
 /// The share of seeds that turn off mechanisms, per million.
 const SWITCHED_PPM: u32 = 50_000;
+
+/// The share of plans with duplicates or reordering that run without streams, per million.
+const UNORDERED_PPM: u32 = 330_000;
 
 /// Returns the settings from which a seed's plan is drawn.
 pub(super) fn base(seed: u64) -> Settings {
@@ -46,6 +51,28 @@ impl Plan {
         {
             it.pre_vote = is_on(it.seed, "pre-vote");
             it.check_quorum = is_on(it.seed, "check quorum");
+        }
+        self
+    }
+
+    /// Keeps a network that drops, duplicates and reorders in some plans, because Raft must
+    /// tolerate that. Most of those differ from the server anyway.
+    pub(super) fn with_streams(mut self) -> Self {
+        let (it, mut faults) = (&mut self.settings, self.faults.iter().map(|fault| &fault.what));
+        let rng = Fate::new(it.seed, "streams");
+        let is_unordered =
+            faults.any(|it| matches!(it, FaultKind::Duplicate(..) | FaultKind::Reorder(..)));
+        let has_older = it.old_release_member + it.old_release_count + it.base_level_count > 0;
+        // These plans test Raft's own pacing, which serves older peers.
+        let is_paced_by_raft = it.bandwidth > 0 || it.latency > 100 * MILLI;
+        it.peer_streams = it.peer_connections
+            && is_on(it.seed, "streams")
+            && !is_paced_by_raft
+            && !(is_unordered && rng.happens(UNORDERED_PPM))
+            && !(has_older && rng.named("older").below(4) > 0);
+        it.bulk_fragments = it.peer_streams && is_on(it.seed, "fragments");
+        if it.peer_streams && !it.require_success && !it.has_availability_check() {
+            it.packet_bytes = [128, 1024][rng.named("packets").below(2) as usize];
         }
         self
     }

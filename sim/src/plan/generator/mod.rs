@@ -73,6 +73,7 @@ mod slow_consumers;
 mod slow_leaders;
 mod slow_links;
 mod stalled_clients;
+mod thin_links;
 mod txn;
 mod users;
 mod wal_corrupted_twice;

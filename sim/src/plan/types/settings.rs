@@ -4,6 +4,9 @@
 //! Defaults are part of that format: they are those of server 0.4.0, and never change. So the
 //! default of a new setting must leave existing plans as they are.
 
+use quorate_core::link::TimeoutScale;
+use quorate_core::types::Ticks;
+
 use super::domain::{
     ANY, COUNT, Domain, Drawn, MAX_COUNT, Number, OneOf, POSITIVE, POSITIVE_TIME, Sectors, Switch,
     TICKS, TICKS_OR_NEVER, TIME,
@@ -93,9 +96,9 @@ settings! {
         /// Time between heartbeats.
         heartbeat_interval: Micros = 100 * MILLI, TICKS;
         /// Time without a leader after which a member may campaign.
-        election_timeout: Micros = SECOND, TICKS.up_to(5);
+        election_timeout: Micros = SECOND, TICKS.up_to(10);
         /// Longest randomized election timeout; `0s` for just under twice `election-timeout`.
-        max_election_timeout: Micros = 0, TICKS_OR_NEVER.up_to(10);
+        max_election_timeout: Micros = 0, TICKS_OR_NEVER.up_to(20);
         /// After a timeout, a member checks that it could win before it starts an election. Fast
         /// failover always checks.
         pre_vote: bool = true, Switch;
@@ -106,6 +109,9 @@ settings! {
         fast_failover: bool = true, Switch;
         /// Members report their disk space and fsync latency, and isolate a full or slow disk.
         disk_reports: bool = true, Switch;
+        /// Members send entries, proposals and snapshots in acknowledged fragments, after other
+        /// messages. Needs `peer-streams`.
+        bulk_fragments: bool = false, Switch;
         /// Applied entries between Raft log truncations.
         snapshot_count: u64 = 10_000, COUNT;
         /// Applied entries retained for lagging followers.
@@ -213,6 +219,11 @@ settings! {
         bandwidth: u64 = 0, COUNT;
         /// Members dial each other. Otherwise all links are always connected.
         peer_connections: bool = true, Switch;
+        /// Each connection is an ordered byte stream with slow start. It stalls instead of dropping
+        /// or reordering a message, and duplicates none. Needs `peer-connections`.
+        peer_streams: bool = false, Switch;
+        /// Size of a stream's packets, and of the smallest fragment. Needs `peer-streams`.
+        packet_bytes: u64 = 1024, Number(64..=1 << 14);
         /// Member that can dial its peers, but cannot be dialed; 0 for none. Needs
         /// `peer-connections`.
         undialable_member: u64 = 0, Number(0..=7);
@@ -244,6 +255,9 @@ settings! {
         small_request_queues: bool = false, Switch;
         /// With some seeds, disks are nearly full at times, if `quota-bytes` is lowered.
         nearly_full_disks: bool = false, Switch;
+        /// Bytes that `low-disk-space` leaves free, always on the WAL's disk; 0 for half of the
+        /// reserve, on either disk.
+        low_wal_space_bytes: u64 = 0, Number(0..=32 << 20);
         /// `cut drops` also resets connections and refuses new ones. Needs `peer-connections`.
         rejecting_firewalls: bool = false, Switch;
         /// One in N snapshot chunks is corrupted by its sender; 0 for none.
@@ -324,6 +338,9 @@ settings! {
         /// With one bad disk or only slow readers, small requests to the other members must succeed
         /// after ten election timeouts.
         isolation_check: bool = false, Switch;
+        /// Bulk data causes no election, delays no lease renewal, is not sent twice, and restarts no
+        /// snapshot. Faults may affect only one member, which must start too late to lead.
+        slow_link_check: bool = false, Switch;
         /// After the faults, a partitioned follower must catch up while clients write.
         catchup_check: bool = false, Switch;
         /// TTL in seconds of a lease that must expire after the faults, while the leader keeps
@@ -388,6 +405,11 @@ impl Settings {
             0 => 2 * (self.election_timeout / TICK).max(1) * TICK,
             max => max,
         }
+    }
+
+    /// How the election timeout lengthens the waits for a peer.
+    pub(crate) fn timeout_scale(&self) -> TimeoutScale {
+        TimeoutScale::new(Ticks(self.election_timeout / TICK))
     }
 
     pub(crate) fn has_availability_check(&self) -> bool {

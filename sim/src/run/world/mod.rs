@@ -31,7 +31,7 @@ use crate::cluster::hooks::Hooks;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{
     Cluster, admission, archiver, boot, consensus, corruption_check, links, passwords, process,
-    router,
+    router, streams,
 };
 use crate::faults::Faults;
 use crate::invariants;
@@ -115,6 +115,7 @@ impl World {
                 consensus::tick(cluster, hooks, host, boot, timer)?;
             }
             Event::Deliver(message) => consensus::deliver(cluster, hooks, message),
+            Event::Stream(end) => streams::on_event(cluster, hooks, end),
             Event::Signal(end) => links::on_signal(cluster, hooks, end),
             Event::JoinTick { host, boot } => {
                 admission::on_join_tick(cluster, hooks, host, boot)?;

@@ -241,6 +241,7 @@ impl Clients {
             call,
             credentials,
             pages: Vec::new(),
+            sent_at: cluster.now,
             endpoint: None,
             newest,
         });

@@ -29,6 +29,7 @@ use quorate_core::router::Request as ApiRequest;
 use self::keep_alive::Keepers;
 use self::observed::{Observed, ObservedByAny};
 use self::watch_streams::Streams;
+use crate::base::time::Micros;
 use crate::cluster::checker::ClientCall;
 use crate::cluster::record::OpenCall;
 use crate::cluster::reply::Reply;
@@ -76,6 +77,7 @@ pub struct Pending {
     endpoint: Option<(usize, u64)>,
     /// The newest revision that any client had seen when the call was sent.
     newest: i64,
+    sent_at: Micros,
 }
 
 impl Clients {

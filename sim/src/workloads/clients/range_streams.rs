@@ -44,8 +44,9 @@ impl Clients {
         result: &CallResult,
     ) -> bool {
         let compacted = matches!(result, Err(Failure::Refused(Refusal::Compacted)));
+        let sent = self.pending_call(client, number).map(|call| call.sent_at);
         compacted
-            && cluster.hosts[member].as_running().is_some_and(|it| it.installed_revision.is_some())
+            && cluster.hosts[member].as_running().is_some_and(|it| it.installed_at >= sent)
             && is_streamed(cluster, number)
             && matches!(self.client_call(client, number).pending, Some((Request::Range(range), _)) if range.revision <= 0)
     }

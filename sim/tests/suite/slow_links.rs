@@ -1,0 +1,42 @@
+//! Byte streams, and links on which one entry takes longer than an election timeout.
+
+use quorate_sim::base::counters::Counter;
+use quorate_sim::base::violation::Invariant;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, simulate};
+
+fn slow_plans() -> impl Iterator<Item = Plan> {
+    (1..=1000).map(Plan::draw).filter(|plan| plan.settings.slow_link_check)
+}
+
+#[test]
+fn a_fifth_of_seeds_take_longer_than_an_election_timeout_for_a_chunk() {
+    let is_slow = |plan: &Plan| {
+        let it = &plan.settings;
+        it.snapshot_chunk_bytes * 1_000_000 / it.bandwidth > it.election_timeout
+    };
+    let count = slow_plans().filter(is_slow).count();
+    assert!((180..250).contains(&count), "{count} of 1000 seeds");
+}
+
+#[test]
+fn those_seeds_fail_with_the_protocol_of_earlier_releases() {
+    for mut plan in slow_plans().take(20) {
+        let seed = plan.settings.seed;
+        plan.settings.bulk_fragments = false;
+        let violated = simulate(plan, Engine::Raw, None, None).verdict.err().map(|it| it.invariant);
+        let is_expected = matches!(violated, Some(Invariant::LeaderStays | Invariant::Efficiency));
+        assert!(is_expected, "seed {seed}: {violated:?}");
+    }
+}
+
+#[test]
+fn a_cluster_with_round_trips_of_four_seconds_carries_large_entries() {
+    let text = "quorate plan 3\nduration 3m\nelection-timeout 10s\nheartbeat-interval 1s\n\
+        latency 2s\nbandwidth 8000\nclient-timeout 1m\nwal-segment-bytes 262144\n\
+        peer-streams on\nbulk-fragments on\nslow-link-check on\n\
+        op client 0 think 90s put k1 size 100000";
+    let outcome = simulate(text.parse().unwrap(), Engine::Raw, None, None);
+    assert_eq!(outcome.verdict, Ok(()));
+    assert!(outcome.counters.get(Counter::FragmentedMessages) >= 2);
+}
