@@ -132,7 +132,7 @@ dist: ## Build a release archive and a container image in dist/ (ARCH=amd64|arm6
 	@$(if $(filter arm64,$(ARCH)),,node/scripts/check_dist.sh)
 
 # Uses the debug build, which detects overflows. With QUORATE=binary, nothing is built.
-torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,disk,flip,wipe,old)
+torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,slow,disk,flip,wipe,old)
 	$(if $(QUORATE),,cargo build -q --workspace --bin torment $(if $(ETCD),,--bin quorate))
 	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD)$(FROM),etcd,quorate) \
 	  $(if $(FROM),--from "$(FROM)") --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))

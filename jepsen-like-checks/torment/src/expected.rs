@@ -3,7 +3,7 @@
 //!
 //! | Fault | The affected member must |
 //! |---|---|
-//! | kill, pause, cut | Recover |
+//! | kill, pause, cut, slow | Recover |
 //! | disk | Wait or exit (Quorate reports why), and recover once there is space |
 //! | wipe, old | Exit with an error, and recover with its original directory |
 //! | flip | Recover, or exit naming the file and recover once the bit is restored |
@@ -50,9 +50,7 @@ const NO_SPACE: &str = "no space left";
 impl Guarantees {
     /// Returns the faults that are injected by default.
     pub fn faults(self) -> Vec<Kind> {
-        let all =
-            [Kind::Kill, Kind::Pause, Kind::Cut, Kind::Disk, Kind::Flip, Kind::Wipe, Kind::Old];
-        all.into_iter().filter(|kind| self.covers(*kind)).collect()
+        Kind::value_variants().iter().copied().filter(|kind| self.covers(*kind)).collect()
     }
 
     fn covers(self, kind: Kind) -> bool {
@@ -66,7 +64,8 @@ impl Guarantees {
                 | Kind::Disk
                 | Kind::Wipe
                 | Kind::Flip
-                | Kind::Old,
+                | Kind::Old
+                | Kind::Slow,
             ) => true,
         }
     }

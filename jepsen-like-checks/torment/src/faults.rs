@@ -12,6 +12,7 @@ mod storage;
 pub use files::remove;
 pub use migration::migrate;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Cluster;
 use crate::expected::Guarantees;
-use crate::forward::Rules;
+use crate::forward::{Rules, Throttle};
 use crate::schedule::{Fault, Members, NetworkFault, Step};
 
 /// The reason why a round stopped early.
@@ -176,6 +177,13 @@ fn rules(partition: NetworkFault, members: usize) -> Rules {
         NetworkFault::Stall(one) => Rules { stalled: links_of(one).collect(), ..Rules::default() },
         NetworkFault::Slow(one, delay) => {
             Rules { slow: links_of(one).collect(), delay, ..Rules::default() }
+        }
+        NetworkFault::Throttle { member, mbit_per_second, round_trip } => {
+            let affected = member.map_or(0..members, |one| one..one + 1);
+            let slow: BTreeSet<_> = affected.flat_map(links_of).collect();
+            let throttled =
+                slow.iter().map(|link| (*link, Throttle::new(mbit_per_second))).collect();
+            Rules { slow, delay: round_trip / 2, throttled, ..Rules::default() }
         }
     }
 }

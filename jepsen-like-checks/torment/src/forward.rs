@@ -4,39 +4,43 @@
 //! m1 --dials--> m2's proxy port --> rules for (m1, m2) --> m2's peer port
 //! ```
 //!
-//! Each member advertises its proxy port. So a link can be blocked in one direction, delayed, or
-//! stalled without closing (half-open), which signals cannot achieve. The dialing member is
-//! identified through the OS, not the protocol (`forward/dialler.rs`).
+//! Each member advertises its proxy port. So a link can be blocked in one direction, delayed,
+//! throttled, or stalled without closing (half-open), which signals cannot achieve. The dialing
+//! member is identified through the OS, not the protocol (`forward/dialler.rs`).
 //!
 //! Invariants:
 //! - Bytes arrive in order and unchanged, or the connection is closed.
-//! - At most `QUEUE_CAPACITY` chunks are queued per direction of a connection.
+//! - At most `QUEUE_BYTES` are queued per direction of a connection.
 
 mod dialler;
+mod throttle;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 pub use dialler::ProcessGroups;
+pub use throttle::Throttle;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// The number of chunks that may be queued per direction.
-const QUEUE_CAPACITY: usize = 16;
+/// The queue's capacity per direction. A limit on chunks would add to the delay of small messages.
+const QUEUE_BYTES: usize = 1 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
+/// The connections of a throttled link take turns to send this much.
+const PACKET_BYTES: usize = 1500;
 
 /// A directed link `(from, to)`, as member indexes.
 pub type Link = (usize, usize);
 
 /// The faults on each link. The default has none.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Rules {
     /// `from` cannot connect to `to`, and the connections that it opened are closed.
     pub blocked: BTreeSet<Link>,
@@ -46,6 +50,8 @@ pub struct Rules {
     pub slow: BTreeSet<Link>,
     /// See `slow`.
     pub delay: Duration,
+    /// Data from `from` to `to` has a limited rate, which all connections share.
+    pub throttled: BTreeMap<Link, Throttle>,
 }
 
 /// The proxy's listeners and current rules.
@@ -142,31 +148,51 @@ async fn relay(
     link: Link,
     mut rules: watch::Receiver<Rules>,
 ) {
-    let (queue, mut waiting) = mpsc::channel::<(Instant, Vec<u8>)>(QUEUE_CAPACITY);
+    let capacity = &Semaphore::new(QUEUE_BYTES);
+    let (queue, mut waiting) = mpsc::unbounded_channel();
     let read = async move {
-        loop {
-            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-            match from.read_buf(&mut chunk).await {
-                Ok(1..) if queue.send((Instant::now(), chunk)).await.is_ok() => {}
-                Ok(_) | Err(_) => break,
+        let mut buffer = vec![0; CHUNK_BYTES];
+        while let Ok(length @ 1..) = from.read(&mut buffer).await {
+            let permit = capacity.acquire_many(length as u32).await.expect("it is never closed");
+            if queue.send((Instant::now(), buffer[..length].to_vec(), permit)).is_err() {
+                break;
             }
         }
     };
     let write = async move {
-        while let Some((at, chunk)) = waiting.recv().await {
+        while let Some((at, chunk, _permit)) = waiting.recv().await {
             let delay = match rules.wait_for(|rules| !rules.stalled.contains(&link)).await {
                 Ok(rules) if rules.slow.contains(&link) => rules.delay,
                 Ok(_) => Duration::ZERO,
                 Err(_) => break,
             };
             sleep_until(at + delay).await;
-            if to.write_all(&chunk).await.is_err() {
+            if transmit(&mut to, &chunk, at + delay, link, &rules).await.is_err() {
                 break;
             }
         }
         to.shutdown().await.ok();
     };
     tokio::join!(read, write);
+}
+
+/// Writes data that has been ready since `ready`, at the link's current rate.
+async fn transmit(
+    to: &mut OwnedWriteHalf,
+    mut data: &[u8],
+    ready: Instant,
+    link: Link,
+    rules: &watch::Receiver<Rules>,
+) -> io::Result<()> {
+    while !data.is_empty() {
+        let (packet, rest) = data.split_at(data.len().min(PACKET_BYTES));
+        let sent = rules.borrow().throttled.get(&link).map(|it| it.reserve(ready, packet.len()));
+        let Some(sent) = sent else { break };
+        sleep_until(sent).await;
+        to.write_all(packet).await?;
+        data = rest;
+    }
+    to.write_all(data).await
 }
 
 #[cfg(test)]

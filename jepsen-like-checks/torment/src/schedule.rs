@@ -24,7 +24,7 @@ pub enum Kind {
     Kill,
     /// Suspend members with SIGSTOP, then resume them
     Pause,
-    /// Partition the peer network, or make links one-way, half-open or slow
+    /// Partition the peer network, or make links one-way, half-open or delayed
     Cut,
     /// Fill one member's disk temporarily
     Disk,
@@ -34,6 +34,8 @@ pub enum Kind {
     Wipe,
     /// Replace the data directory of a stopped member with an older copy
     Old,
+    /// Limit the rate of peer links, and delay them
+    Slow,
 }
 
 /// A set of members, by index.
@@ -82,6 +84,8 @@ pub enum NetworkFault {
     Stall(usize),
     /// All of a member's peer traffic is delayed.
     Slow(usize, Duration),
+    /// Each link of one member, or of all, has a limited rate and a delay in both directions.
+    Throttle { member: Option<usize>, mbit_per_second: u32, round_trip: Duration },
 }
 
 /// A fault with its timing.
@@ -129,6 +133,7 @@ impl Fault {
         match self {
             Self::Kill(_) | Self::Terminate(_) => Kind::Kill,
             Self::Pause(_) => Kind::Pause,
+            Self::Network(NetworkFault::Throttle { .. }) => Kind::Slow,
             Self::Network(_) => Kind::Cut,
             Self::Storage(StorageFault::Disk(_)) => Kind::Disk,
             Self::Storage(StorageFault::Flip(..)) => Kind::Flip,
@@ -217,6 +222,12 @@ impl fmt::Display for NetworkFault {
             Self::Slow(member, delay) => {
                 write!(f, "delay all peer traffic of {} by {} ms", name(*member), delay.as_millis())
             }
+            Self::Throttle { member, mbit_per_second, round_trip } => write!(
+                f,
+                "limit the links of {} to {mbit_per_second} Mbit/s with {} ms round trips",
+                member.map_or_else(|| "all members".to_owned(), name),
+                round_trip.as_millis()
+            ),
         }
     }
 }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
-use super::{Forwarder, ProcessGroups, Rules};
+use super::{Forwarder, ProcessGroups, Rules, Throttle};
 use crate::ports;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -119,4 +119,46 @@ async fn a_connection_from_a_non_member_is_dropped() {
     let mut client = TcpStream::connect(("127.0.0.1", proxy_port)).await.unwrap();
     assert!(matches!(timeout(TIMEOUT, client.read(&mut [0; 8])).await.unwrap(), Ok(0) | Err(_)));
     assert!(timeout(QUIET_PERIOD, listener.accept()).await.is_err());
+}
+
+fn throttled(mbit_per_second: u32) -> Rules {
+    Rules { throttled: [((0, 0), Throttle::new(mbit_per_second))].into(), ..Rules::default() }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+async fn connections_share_the_rate_of_a_throttled_link() {
+    let fixture = set_up().await;
+    let mut connections = [fixture.connect().await, fixture.connect().await];
+    let delay = Duration::from_millis(100);
+    fixture.forwarder.set_rules(Rules { slow: [(0, 0)].into(), delay, ..throttled(1) });
+    let data: Vec<u8> = (0..=250).cycle().take(25_000).collect();
+    let begin = Instant::now();
+    for (client, _) in &mut connections {
+        client.write_all(&data).await.unwrap();
+    }
+    for (_, server) in &mut connections {
+        assert!(receive(server, data.len()).await == data);
+    }
+    let expected = delay + Duration::from_millis(400);
+    assert!((expected..4 * expected).contains(&begin.elapsed()), "{:?}", begin.elapsed());
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+async fn a_backlog_blocks_no_other_connection_and_drains_when_the_link_is_restored() {
+    let fixture = set_up().await;
+    let (mut bulk_client, mut bulk_server) = fixture.connect().await;
+    let (mut client, mut server) = fixture.connect().await;
+    fixture.forwarder.set_rules(throttled(1));
+    // At that rate, this takes longer than `TIMEOUT`.
+    let data = vec![7; 3_000_000];
+    let (sent, ()) = tokio::join!(bulk_client.write_all(&data), async {
+        receive(&mut bulk_server, 1).await;
+        client.write_all(b"ping").await.unwrap();
+        timeout(TIMEOUT / 5, receive(&mut server, 4)).await.unwrap();
+        fixture.forwarder.set_rules(Rules::default());
+        receive(&mut bulk_server, data.len() - 1).await;
+    });
+    sent.unwrap();
 }

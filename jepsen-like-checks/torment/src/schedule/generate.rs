@@ -44,7 +44,9 @@ fn flags(random: &mut Random) -> Vec<String> {
 fn step(random: &mut Random, members: usize, kinds: &[Kind]) -> Step {
     let delay = random.millis(0, 2500);
     let fault = fault(random, members, kinds);
-    let duration = random.millis(100, 5000);
+    // A backlog takes time to build up on a slow link.
+    let (shortest, longest) = if fault.kind() == Kind::Slow { (4000, 9000) } else { (100, 5000) };
+    let duration = random.millis(shortest, longest);
     let other = self::fault(random, members, kinds);
     let (from, span) = (random.millis(0, 1000), random.millis(100, 2000));
     let overlaps = random.chance(35) && fault.can_overlap(&other);
@@ -67,6 +69,12 @@ fn fault(random: &mut Random, members: usize, kinds: &[Kind]) -> Fault {
             Fault::Storage(StorageFault::Wipe(target, with_lagging_peer.then_some(lagging)))
         }
         Kind::Old => Fault::Storage(StorageFault::Old(random.below(members))),
+        Kind::Slow => Fault::Network(NetworkFault::Throttle {
+            member: random.chance(50).then(|| random.below(members)),
+            mbit_per_second: *random.pick(&[1, 2, 5, 10]),
+            // Below half of the shortest election timeout.
+            round_trip: random.millis(20, 240),
+        }),
     }
 }
 

@@ -6,8 +6,16 @@ use std::collections::BTreeSet;
 
 use super::{Fault, Kind, Members, NetworkFault, Schedule, StorageFault};
 
-const ALL: &[Kind] =
-    &[Kind::Kill, Kind::Pause, Kind::Cut, Kind::Disk, Kind::Flip, Kind::Wipe, Kind::Old];
+const ALL: &[Kind] = &[
+    Kind::Kill,
+    Kind::Pause,
+    Kind::Cut,
+    Kind::Disk,
+    Kind::Flip,
+    Kind::Wipe,
+    Kind::Old,
+    Kind::Slow,
+];
 
 fn faults(schedule: &Schedule) -> impl Iterator<Item = &Fault> {
     schedule.steps.iter().flat_map(|step| {
@@ -28,7 +36,7 @@ fn the_seed_determines_the_schedule() {
 
 #[test]
 fn exactly_the_requested_kinds_are_generated() {
-    for kinds in [&[Kind::Kill][..], &[Kind::Cut], &[Kind::Pause, Kind::Cut], ALL] {
+    for kinds in [&[Kind::Kill][..], &[Kind::Cut], &[Kind::Slow], &[Kind::Pause, Kind::Cut], ALL] {
         let drawn: BTreeSet<Kind> = (0..30)
             .flat_map(|seed| {
                 faults(&Schedule::generate(seed, kinds)).map(Fault::kind).collect::<Vec<_>>()
@@ -64,6 +72,7 @@ fn faults_refer_to_valid_members_and_links() {
                     | StorageFault::Wipe(one, None)
                     | StorageFault::Old(one),
                 ) => vec![*one],
+                Fault::Network(NetworkFault::Throttle { member, .. }) => vec![member.unwrap_or(0)],
                 Fault::Storage(StorageFault::Wipe(one, Some(lagging))) => {
                     assert_ne!(one, lagging);
                     vec![*one, *lagging]
@@ -87,6 +96,20 @@ fn a_storage_fault_affects_a_minority_and_overlaps_no_other_fault() {
         }
     }
     assert!(seen > 100);
+}
+
+#[test]
+fn round_trips_of_slow_links_are_below_half_an_election_timeout() {
+    for schedule in (0..50).map(|seed| Schedule::generate(seed, &[Kind::Slow])) {
+        let flag = schedule.flags.iter().find_map(|flag| flag.strip_prefix("--election-timeout="));
+        let timeout: u128 = flag.unwrap().parse().unwrap();
+        for fault in faults(&schedule) {
+            let Fault::Network(NetworkFault::Throttle { round_trip, .. }) = fault else {
+                panic!("{fault}");
+            };
+            assert!(2 * round_trip.as_millis() < timeout, "{fault}");
+        }
+    }
 }
 
 #[test]
