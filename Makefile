@@ -113,7 +113,7 @@ coverage: SEEDS = 1..10001
 coverage: ## Run many seeds, and list the lines of the core that none has reached (SEEDS=1..10001)
 	@sim/coverage.sh $(SEEDS)
 
-bench: ## Benchmark against etcd (QUICK=1: a few minutes; ONLY=parts; ETCD=binary; GROWTH=1: growth curves; GB=16: one large store; PGO=1)
+bench: ## Benchmark against etcd (QUICK=1: about ten minutes; ONLY=parts; ETCD=binary; GROWTH=1: growth curves; GB=16: one large store; PGO=1)
 	@$(if $(PGO),QUORATE=$$(.cargo/pgo.sh quorate) && export QUORATE && )node/scripts/$(if $(GROWTH),growth,$(if $(GB),capacity,bench)).sh
 
 # In the debug build, which counts allocations. With QUORATE=program SIMULATOR=program nothing is built.

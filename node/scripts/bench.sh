@@ -10,6 +10,7 @@
 #   BENCHMARK=<path>    etcd's load generator: adds the part `go`, in which that is the client
 #   ONLY=loads|guarded|watch|values|large|catch-up|go   some parts of it (several: ONLY="watch large")
 #   ONLY=memory|history|delete|failover|churn|backup    more parts; bench_limits.sh has their sizes
+#   ONLY=network                                        shaped links; see bench_network.sh
 #
 # What is fair here:
 # - Both run with their defaults, so both wait for the disk before they acknowledge.
@@ -30,7 +31,7 @@ SUBJECT=${SUBJECT:-$QUORATE}
 BASE_PORT=${BASE_PORT:-25000}
 KEY_SIZE=${KEY_SIZE:-20}
 VAL_SIZE=${VAL_SIZE:-256}
-ONLY=${ONLY:-loads guarded watch values large catch-up memory history delete failover churn backup${BENCHMARK:+ go}}
+ONLY=${ONLY:-loads guarded watch values large catch-up memory history delete failover churn backup network${BENCHMARK:+ go}}
 CTL=("$QUORATE" ctl)
 if [[ -n ${QUICK:-} ]]; then
   ROUNDS=${ROUNDS:-1} CLIENTS=(1 64) KEYS=10000 SCALE=1 MILLION=100000 MANY=20000 WINDOW=2
@@ -266,6 +267,29 @@ catch_up() {
   EXTRA=()
 }
 
+# Runs bench_network.sh on fresh data.
+on_network() {
+  rm -rf "$DIR"
+  work env QUORATE="$QUORATE" BASE_PORT="$BASE_PORT" RESULTS="$RESULTS" DIR="$DIR" \
+    node/scripts/bench_network.sh "$@"
+}
+
+# One turn of each store on a thin, a distant and a stalling link.
+network() {
+  local link name mbit rtt_ms stall_ms store
+  if ! on_network check; then
+    progress "skipping the network part: it needs user and network namespaces, /dev/net/tun, ip and Python 3.10"
+    return
+  fi
+  for link in "thin 2 20 0" "distant 5 300 0" "stalling 10 20 2200"; do
+    read -r name mbit rtt_ms stall_ms <<<"$link"
+    for store in quorate etcd; do
+      progress "a $name link: $store"
+      on_network "$store" "$(server "$store")" "$mbit" "$rtt_ms" "$stall_ms"
+    done
+  done
+}
+
 # Revisions per second while "$@" runs, and how long that took.
 rate() {
   local begin end first last
@@ -360,6 +384,7 @@ if [[ $ONLY == *backup* ]]; then
     backup_memory quorate "$SUBJECT"
   done
 fi
+[[ $ONLY != *network* ]] || network
 if [[ $ONLY == *go* ]]; then
   for MEMBERS in 1 3; do in_turns go_turn "$MEMBERS member(s), etcd's load generator"; done
 fi
