@@ -426,6 +426,7 @@ impl<E: LogEntry, M> Raft<E, M> {
     /// reports this of the leader, it elects another without waiting for the election timeout.
     pub fn report_down(&mut self, id: NodeId) {
         self.failover.suspect(&mut self.node, id);
+        self.receiver.report_down(id);
     }
 
     /// Reports a message from `id`, which cancels [`Self::report_down`]. Only messages that bypass

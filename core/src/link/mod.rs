@@ -281,6 +281,16 @@ impl Link {
         self.open.iter().any(|conn| conn.is_dialled() && conn.is_confirmed(self.now, self.scale))
     }
 
+    /// Returns a working connection other than the route. This member sends no bulk data on it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn spare_route(&self) -> Option<ConnectionId> {
+        let works = |conn: &&Connection| {
+            conn.can_send() && conn.is_confirmed(self.now, self.scale) && !self.is_replaced(conn)
+        };
+        self.open.iter().filter(works).map(|conn| conn.id).find(|id| Some(*id) != self.route)
+    }
+
     fn send_heartbeats(&mut self, out: &mut Vec<Output>) {
         let heard: Vec<u64> = self.open.iter_mut().filter_map(Connection::take_ack).collect();
         for conn in self.open.iter().filter(|conn| conn.has_heartbeats() && !self.is_replaced(conn))

@@ -300,3 +300,14 @@ fn the_handshake_timeout_grows_with_the_election_timeout_and_never_shrinks() {
         assert_eq!(waited, Some(seconds));
     }
 }
+
+#[test]
+fn the_inbound_connection_is_a_spare_route_once_it_works() {
+    let (mut link, mut out) = (Link::new(1, None), Vec::new());
+    for input in [Input::Tick(Ticks(1)), Input::Dialled(1, TWO_WAY), Input::Accepted(1, TWO_WAY)] {
+        link.step(input, &mut out);
+        assert_eq!(link.spare_route(), None);
+    }
+    link.step(Input::Heard(Accepted(1)), &mut out);
+    assert_eq!(link.spare_route(), Some(Accepted(1)));
+}

@@ -48,6 +48,12 @@ pub struct PeerLink {
     urls: Option<Vec<String>>,
 }
 
+impl PeerLink {
+    pub fn spare_route(&self) -> Option<End> {
+        self.open.get(&self.link.spare_route()?).copied()
+    }
+}
+
 /// The path of an outgoing message.
 pub enum Route {
     /// Members are always connected in this plan.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_core::member::Input;
 use quorate_core::snap::{
-    ChunkResult, IncomingId, Order, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
+    Chunk, ChunkResult, IncomingId, Order, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
 };
 use quorate_core::snapshotter::{PendingChunk, SnapshotRejection, Snapshotter};
 use quorate_core::store::{Recent, RefillStep, Values};
@@ -163,7 +163,7 @@ fn finish_persisting(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) ->
 /// Returns the disk space available for a chunk. Half of the processes notice a full disk in
 /// advance, and the others only when they write. In plans that corrupt chunks, the first half also
 /// see occasional shortages.
-fn space_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> SnapshotSpace {
+fn space_for_snapshot(cluster: &Cluster, member: usize, chunk: &Chunk) -> SnapshotSpace {
     let host = &cluster.hosts[member];
     let rng = || cluster.keyed_rng("room for snapshot").of(member as u64).of(host.boots);
     let is_tight = cluster.plan.settings.corrupt_chunk_every > 0
@@ -175,7 +175,7 @@ fn space_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> Snapshot
     }
     let [data, wal] = disk_space::file_systems(cluster, member).map(|disk| disk.measured);
     let is_needed = host.as_running().is_some_and(|it| it.disks.needs_snapshot);
-    let free = disk_space::state(cluster, member).free_for_chunk(is_needed, [data, wal], offset);
+    let free = disk_space::state(cluster, member).free_for_chunk(is_needed, [data, wal], chunk);
     SnapshotSpace { free, store: 0 }
 }
 
@@ -260,7 +260,7 @@ fn persist_chunk(
     piece: &ReceivedChunk,
     ops: &mut Vec<FileOp>,
 ) -> Check {
-    let space = space_for_snapshot(cluster, member, piece.chunk.offset);
+    let space = space_for_snapshot(cluster, member, &piece.chunk);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let snapshots = &mut running.snapshots;
     let received = snapshots.received.filter(|(incoming, _)| *incoming == piece.incoming);

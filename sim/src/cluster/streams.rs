@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_core::link::Beat;
 use quorate_core::link::bulk::{
-    BulkFrame, Channel, FRAGMENT_OVERHEAD, Fragment, Position, is_bulk,
+    Ack, BulkFrame, Channel, FRAGMENT_OVERHEAD, Fragment, Position, is_bulk,
 };
 use quorate_core::member::DiskReport;
 use quorate_core::raft::{Envelope, Message};
@@ -33,7 +33,7 @@ pub enum Frame {
         bytes: Vec<u8>,
     },
     AckRequest(u64),
-    Ack(u64),
+    Ack(Ack),
     Beat(Beat),
     DiskReport(DiskReport, Facts),
 }
@@ -43,7 +43,8 @@ impl Frame {
         match self {
             Self::Message(_, size) => HEADER_BYTES + size,
             Self::Fragment { bytes, .. } => FRAGMENT_OVERHEAD + bytes.len(),
-            Self::AckRequest(_) | Self::Ack(_) => HEADER_BYTES + 9,
+            Self::AckRequest(_) => HEADER_BYTES + 9,
+            Self::Ack(_) => HEADER_BYTES + 17,
             Self::Beat(beat) => HEADER_BYTES + 8 * (1 + beat.heard.len()),
             Self::DiskReport(..) => HEADER_BYTES + 1 + DiskReport::BYTES,
         }
@@ -68,11 +69,14 @@ pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usiz
     }
 }
 
-/// Writes a frame to the route to a peer, if there is one.
+/// Writes a frame that bypasses the channel, if there is a route.
 pub fn send_frame(cluster: &mut Cluster, member: usize, peer: usize, frame: Frame) {
-    if let Some(end) = route(cluster, member, peer) {
-        write(cluster, end, frame);
-    }
+    let now = local_time(cluster, member);
+    let Some(link) = links::peer_link(cluster, member, peer) else { return };
+    let Some(route) = link.route else { return };
+    let spare = link.channel.is_blocked(now).then(|| link.spare_route()).flatten();
+    let spare = spare.filter(|end| peer_process(cluster, *end) == peer_process(cluster, route));
+    write(cluster, spare.unwrap_or(route), frame);
 }
 
 pub fn write(cluster: &mut Cluster, end: End, frame: Frame) {
@@ -162,11 +166,11 @@ fn receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End, written: Written<
         }
         Frame::AckRequest(id) => {
             if route(cluster, member, peer).is_some_and(|it| peer_process(cluster, it) == process) {
-                send_frame(cluster, member, peer, Frame::Ack(id));
+                send_frame(cluster, member, peer, Frame::Ack(Ack::new(id, now)));
             }
         }
-        Frame::Ack(id) => {
-            channel.on_ack(id, now);
+        Frame::Ack(ack) => {
+            channel.on_ack(ack, now);
             flush(cluster, member, peer);
         }
         Frame::Beat(beat) => links::schedule_signal(cluster, end, Signal::Beat(beat), 1),
@@ -180,10 +184,11 @@ fn receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End, written: Written<
 
 /// Writes what the channel's window allows.
 fn flush(cluster: &mut Cluster, member: usize, peer: usize) {
-    while let Some((channel, now)) = channel(cluster, member, peer)
+    while let Some(end) = route(cluster, member, peer)
+        && let Some((channel, now)) = channel(cluster, member, peer)
         && let Some(frame) = next_frame(channel, now)
     {
-        send_frame(cluster, member, peer, frame);
+        write(cluster, end, frame);
     }
 }
 

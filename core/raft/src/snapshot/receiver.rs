@@ -302,9 +302,11 @@ impl SnapshotReceiver {
             State::Receiving(download) => Some(download.source.from),
             State::Idle | State::Resetting { .. } | State::Installing(_) => recovery.source(),
         };
-        if sender == Some(peer) {
-            recovery.transit = transit;
-        }
+        recovery.report_transit(peer, sender == Some(peer), transit);
+    }
+
+    pub fn report_down(&mut self, peer: NodeId) {
+        self.recovery.iter_mut().for_each(|recovery| recovery.report_down(peer));
     }
 
     pub fn allow_recovery_source(&mut self, id: NodeId, allowed: bool) {

@@ -33,12 +33,26 @@ pub(super) struct Recovery {
     /// The time since the request or the latest chunk.
     elapsed: Ticks,
     /// The transport to the source, as reported for the next tick.
-    pub transit: Option<Transit>,
+    transit: Option<Transit>,
+    /// Whether another source is reachable, as reported for the next tick.
+    has_alternative: bool,
+    /// The peers that have refused a connection, and have not responded since.
+    down: BTreeSet<NodeId>,
+    is_source_down: bool,
 }
 
 impl Recovery {
     pub fn new(peers: Vec<NodeId>) -> Self {
-        Self { peers, excluded: BTreeSet::new(), source: None, elapsed: Ticks(0), transit: None }
+        Self {
+            peers,
+            excluded: BTreeSet::new(),
+            source: None,
+            elapsed: Ticks(0),
+            transit: None,
+            has_alternative: false,
+            down: BTreeSet::new(),
+            is_source_down: false,
+        }
     }
 
     pub fn source(&self) -> Option<NodeId> {
@@ -61,9 +75,27 @@ impl Recovery {
         self.elapsed = Ticks(0);
     }
 
+    pub fn report_down(&mut self, peer: NodeId) {
+        self.down.insert(peer);
+    }
+
+    pub fn report_transit(&mut self, peer: NodeId, is_source: bool, transit: Option<Transit>) {
+        let responds = transit.is_some_and(|transit| !transit.is_stalled);
+        if responds {
+            self.down.remove(&peer);
+        }
+        if is_source {
+            (self.transit, self.is_source_down) = (transit, self.down.contains(&peer));
+        } else {
+            self.has_alternative |= responds && !self.excluded.contains(&peer);
+        }
+    }
+
     /// Returns whether it is time for another request.
     pub fn tick(&mut self, election_timeout: Ticks, has_started: bool) -> Option<Retry> {
-        let transit = self.transit.take().unwrap_or_default();
+        // A process that has exited cannot resume. If every peer refuses, suspect the network.
+        let has_exited = core::mem::take(&mut self.has_alternative) && self.is_source_down;
+        let transit = self.transit.take().filter(|_| !has_exited).unwrap_or_default();
         if has_started && transit.is_stalled {
             self.reset_timer();
         }
@@ -83,5 +115,25 @@ impl Recovery {
         let (before, after) = self.peers.split_at(current.map_or(0, |position| position + 1));
         self.source = after.iter().chain(before).find(|id| !self.excluded.contains(id)).copied();
         self.source
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_source_is_replaced_only_if_it_is_down_and_another_responds() {
+        let transit = |is_stalled| Some(Transit { is_stalled, ..Transit::default() });
+        for (is_down, other_responds) in [(true, true), (true, false), (false, true)] {
+            let mut recovery = Recovery::new([NodeId(1), NodeId(2)].into());
+            recovery.next_source().filter(|_| is_down).inspect(|id| recovery.report_down(*id));
+            let retry = (0..200).find_map(|_| {
+                recovery.report_transit(NodeId(1), true, transit(true));
+                recovery.report_transit(NodeId(2), false, transit(!other_responds));
+                recovery.tick(Ticks(10), true)
+            });
+            assert_eq!(retry, (is_down && other_responds).then_some(Retry::NextSource));
+        }
     }
 }

@@ -125,7 +125,9 @@ impl ChunkWindow {
             self.base_rtt = rtt;
         }
         let size = if self.is_paced {
-            self.size as u64 + 1
+            // After a timeout the other chunks may have arrived, so they are resent gradually.
+            let is_first = self.chunks.front().is_some_and(|chunk| chunk.offset == 0);
+            if is_first { self.max_size as u64 } else { self.size as u64 + 1 }
         } else if self.base_rtt <= NEGLIGIBLE_RTT || self.base_rtt >= self.timeout {
             1
         } else if rtt <= self.base_rtt + self.base_rtt / 4 + 1 {

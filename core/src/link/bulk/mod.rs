@@ -13,7 +13,7 @@
 //! keeps Raft from resending anything that is still in transit.
 //!
 //! Invariants:
-//! - Bulk messages arrive whole, in order and at most once. Any of them may be dropped.
+//! - Bulk messages arrive whole, in order and at most once. Any may be dropped, or merged.
 //! - Fragments of different processes are never combined.
 
 mod queue;
@@ -70,8 +70,25 @@ pub struct Fragment<'a> {
 pub enum BulkFrame<'a> {
     /// For the peer's [`Channel::on_fragment`].
     Fragment(Fragment<'a>),
-    /// The peer returns this number over its own route, for [`Channel::on_ack`].
+    /// The peer responds with an [`Ack`], over its own route.
     AckRequest(u64),
+}
+
+/// The response to a [`BulkFrame::AckRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Ack {
+    /// The number in the request.
+    pub id: u64,
+    /// When the request arrived, on the clock of its recipient.
+    pub micros: u64,
+}
+
+impl Ack {
+    /// Responds to a request that has just arrived.
+    #[must_use]
+    pub fn new(id: u64, now: Duration) -> Self {
+        Self { id, micros: now.as_micros() as u64 }
+    }
 }
 
 /// What consensus needs to know about a channel.
@@ -176,9 +193,16 @@ impl Channel {
         Some(BulkFrame::Fragment(fragment))
     }
 
+    /// Whether other messages should take the [spare route](super::Link::spare_route). Fragments
+    /// cannot be recalled when a link suddenly slows down.
+    #[must_use]
+    pub fn is_blocked(&self, now: Duration) -> bool {
+        self.window.is_blocked(now)
+    }
+
     /// Handles the response to a [`BulkFrame::AckRequest`].
-    pub fn on_ack(&mut self, id: u64, now: Duration) {
-        if let Some(position) = self.window.on_ack(id, now) {
+    pub fn on_ack(&mut self, ack: Ack, now: Duration) {
+        if let Some(position) = self.window.on_ack(ack, now) {
             self.queue.acknowledge(position);
             self.progressed_at = now;
         }

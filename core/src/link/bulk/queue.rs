@@ -3,6 +3,7 @@
 //! A slow link can take minutes for a full queue, so messages that have become useless are dropped:
 //! entries and chunks that Raft has given up on, and proposals whose requests have timed out. A
 //! message is encoded only when its turn comes, and until then shares its data with the Raft log.
+//! Small AppendEntries that wait together are merged, because headers would otherwise fill the link.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -16,6 +17,8 @@ use crate::types::{Index, Term};
 
 /// Messages are accepted while fewer bytes are queued.
 const MAX_BYTES: usize = 64 << 20;
+/// Merged requests stay small, because a follower acknowledges only whole ones.
+const MAX_MERGED_BYTES: usize = 16 << 10;
 /// A larger encoding buffer is freed when the queue is empty.
 const MAX_IDLE_BUFFER: usize = 64 << 10;
 
@@ -30,6 +33,8 @@ pub(super) struct Queue {
     /// The encoding of the message with the number `encoded`.
     buffer: Vec<u8>,
     encoded: Option<u64>,
+    /// No route has carried any part of the messages from this number on, so they may change.
+    first_unstarted: u64,
     request_timeout: Duration,
     term: Term,
     replication: Option<Replication>,
@@ -60,6 +65,21 @@ fn is_replication(queued: &Queued) -> bool {
     matches!(queued.envelope.message, Message::Append { .. } | Message::Snapshot { .. })
 }
 
+/// Extends an AppendEntries by `next`, if that continues it.
+fn merge(first: &mut Envelope, next: &Envelope) -> bool {
+    if let Message::Append { prev, entries, commit, quiet } = &mut first.message
+        && let Message::Append { prev: end, entries: more, commit: latest, quiet: is_quiet } =
+            &next.message
+        && first.term == next.term
+        && entries.last().map_or(prev.index, |entry| entry.index) == end.index
+    {
+        entries.extend_from_slice(more);
+        (*commit, *quiet) = (*latest, *quiet && *is_quiet);
+        return true;
+    }
+    false
+}
+
 impl Queue {
     pub fn new(request_timeout: Duration) -> Self {
         Self { request_timeout, ..Self::default() }
@@ -72,8 +92,16 @@ impl Queue {
             return false;
         }
         let (number, bytes) = (self.next_number, load(&envelope).bytes);
-        self.next_number += 1;
         self.bytes += bytes;
+        if let Some(last) = self.messages.back_mut()
+            && last.number >= self.first_unstarted
+            && last.bytes + bytes <= MAX_MERGED_BYTES
+            && merge(&mut last.envelope, &envelope)
+        {
+            last.bytes += bytes;
+            return true;
+        }
+        self.next_number += 1;
         self.messages.push_back(Queued { number, envelope, bytes, queued_at: now });
         true
     }
@@ -112,6 +140,7 @@ impl Queue {
         let index = self.next_unsent(now)?;
         let Queued { number, ref envelope, .. } = self.messages[index];
         if self.encoded.replace(number) != Some(number) {
+            self.first_unstarted = self.first_unstarted.max(number + 1);
             self.buffer.clear();
             envelope.encode(&mut self.buffer);
         }

@@ -38,7 +38,7 @@ fn drain(sender: &mut Channel, now: Duration) -> Vec<Envelope> {
     let (mut receiver, mut received) = (connected(), Vec::new());
     while let Some(frame) = sender.next_frame(now) {
         match frame {
-            BulkFrame::AckRequest(id) => sender.on_ack(id, now),
+            BulkFrame::AckRequest(id) => sender.on_ack(Ack::new(id, now), now),
             BulkFrame::Fragment(fragment) => {
                 let message = receiver.on_fragment(1, fragment, now).unwrap();
                 received.extend(message.map(|bytes| Envelope::decode(&bytes).unwrap()));
@@ -56,13 +56,15 @@ fn saturate(channel: &mut Channel, start: u32, kbit: u32, rtt: u32) -> (usize, D
     let end = MILLI * (start + 30_000);
     for now in (start..start + 30_000).map(|millis| MILLI * millis) {
         while channel.push(message.clone(), now) {}
-        while let Some((_, id)) = acks.pop_front_if(|(at, _)| *at <= now) {
-            channel.on_ack(id, now);
+        while let Some((_, ack)) = acks.pop_front_if(|(at, _)| *at <= now) {
+            channel.on_ack(ack, now);
         }
         busy = busy.max(now);
         while let Some(frame) = channel.next_frame(now) {
             match frame {
-                BulkFrame::AckRequest(id) => acks.push_back((busy + MILLI * rtt, id)),
+                BulkFrame::AckRequest(id) => {
+                    acks.push_back((busy + MILLI * rtt, Ack::new(id, busy + MILLI * rtt / 2)));
+                }
                 BulkFrame::Fragment(Fragment { bytes, .. }) => {
                     busy += MILLI * 8 * (bytes.len() + FRAGMENT_OVERHEAD) as u32 / kbit;
                     sent += bytes.len();
@@ -95,12 +97,20 @@ fn the_window_follows_a_path_that_changes() {
     }
 }
 
+#[test]
+fn a_route_is_blocked_soon_after_its_acknowledgments_stop() {
+    let mut channel = connected();
+    saturate(&mut channel, 0, 20_000, 200);
+    assert_eq!([30_000, 30_250].map(|at| channel.is_blocked(MILLI * at)), [false, true]);
+}
+
 /// Replaced connections lose any suffix of their frames, and deliver the rest at any time.
 #[test]
 fn messages_arrive_once_and_in_order_across_routes() {
     for seed in 0..200 {
         let (mut random, mut sender, mut receiver) = (Random::new(seed), connected(), connected());
-        let sent: Vec<_> = (1..20).map(|n| append(n, 1 << random.below(16))).collect();
+        let sent: Vec<_> =
+            (1..10).flat_map(|n| [append(n, 1 << random.below(17)), forward()]).collect();
         assert!(sent.iter().all(|envelope| sender.push(envelope.clone(), START)));
         let (mut current, mut replaced, mut received) =
             (VecDeque::new(), VecDeque::new(), Vec::new());
@@ -121,7 +131,7 @@ fn messages_arrive_once_and_in_order_across_routes() {
                     let message = receiver.on_fragment(1, fragment, now).unwrap();
                     received.extend(message.map(|bytes| Envelope::decode(&bytes).unwrap()));
                 }
-                Some(Err(id)) if random.below(4) > 0 => sender.on_ack(id, now),
+                Some(Err(id)) if random.below(4) > 0 => sender.on_ack(Ack::new(id, now), now),
                 Some(Err(_)) | None => {}
             }
         }
@@ -157,6 +167,19 @@ fn obsolete_messages_are_not_sent() {
     let mut deposed = queued();
     deposed.on_bypass(&in_term(2, Message::Vote { granted: true }));
     assert_eq!(drain(&mut deposed, START), [forward()]);
+}
+
+#[test]
+fn waiting_appends_are_merged_unless_an_earlier_route_has_carried_them() {
+    let mut channel = connected();
+    assert!(channel.push(append(1, 9), START) && channel.next_frame(START).is_some());
+    channel.connect(Some(1), START);
+    assert!((2..5).all(|index| channel.push(append(index, 9), START)));
+    let indexes = drain(&mut channel, START).into_iter().map(|envelope| {
+        let Message::Append { entries, .. } = envelope.message else { panic!("{envelope}") };
+        entries.iter().map(|entry| entry.index.0).collect::<Vec<_>>()
+    });
+    assert_eq!(indexes.collect::<Vec<_>>(), [vec![1], vec![2, 3, 4]]);
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Limits the bulk bytes on a connection to one round trip plus a small queue.
 //!
 //! TCP fills every buffer on the path, and a heartbeat would wait behind all of them. This window
-//! uses delay instead, like FAST TCP. An acknowledgment with little ahead of it gives the base round
-//! trip, and the *target* adds an eighth of an election timeout.
+//! uses delay instead, like LEDBAT. An acknowledgment with little ahead of it gives the base delay,
+//! and the queue may add an eighth of an election timeout. Delays are one-way, so that a queue in
+//! the other direction does not count. Only their differences matter, so clocks need not agree.
 //!
 //! ```text
-//!   round trip    near the base       below the target    above it       (window unused)
-//!   window        doubles per trip    grows to fit it     shrinks to it  halves per target
+//!   queue     nearly empty        below its limit    above it       (window unused)
+//!   window    doubles per trip    grows to fill it   shrinks to it  halves per trip
 //! ```
 //! An unused window shrinks because TCP's does, so a burst would wait in the kernel. If the path
 //! gets longer, the window shrinks to its minimum, where the base is measured again.
@@ -16,7 +17,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::Position;
+use super::{Ack, Position};
 
 /// Sizes in segments. An idle window stays just below TCP's initial one.
 const MIN_WINDOW: usize = 2;
@@ -34,6 +35,8 @@ pub(super) struct Window {
     segment: usize,
     size: usize,
     base_rtt: Duration,
+    /// The one-way delay in microseconds, plus the difference between the two clocks.
+    base_delay: i128,
     in_flight: usize,
     /// The bytes sent since the last request, and when a request is due regardless of them.
     unrequested: usize,
@@ -41,7 +44,7 @@ pub(super) struct Window {
     requests: VecDeque<Request>,
     last_request: u64,
     is_within_message: bool,
-    /// The end of the current period of one target, and the bytes acknowledged in it.
+    /// The end of the current period of a round trip and a queue, and the bytes acknowledged in it.
     period_end: Duration,
     delivered: usize,
 }
@@ -69,6 +72,14 @@ impl Window {
         (self.in_flight, self.unrequested, self.delivered, self.period_end) = (0, 0, 0, now);
         self.requests.clear();
         self.request_at = now + self.max_queue();
+    }
+
+    /// Whether much data is in flight, and takes far longer than it should.
+    pub fn is_blocked(&self, now: Duration) -> bool {
+        let is_overdue =
+            |it: &Request| now > it.sent_at + self.base_rtt + self.election_timeout / 4;
+        self.in_flight > INITIAL_WINDOW * self.segment
+            && self.requests.front().is_some_and(is_overdue)
     }
 
     /// Returns the size of the next fragment, unless the window is full.
@@ -115,8 +126,8 @@ impl Window {
     }
 
     /// Returns the position that the peer has reached, unless the acknowledgment is stale.
-    pub fn on_ack(&mut self, id: u64, now: Duration) -> Option<Position> {
-        let index = self.requests.iter().position(|request| request.id == id)?;
+    pub fn on_ack(&mut self, ack: Ack, now: Duration) -> Option<Position> {
+        let index = self.requests.iter().position(|request| request.id == ack.id)?;
         let request = self.requests[index];
         let bytes = self.requests.drain(..=index).map(|request| request.bytes).sum();
         self.in_flight -= bytes;
@@ -125,19 +136,28 @@ impl Window {
         if request.measures_base || rtt < self.base_rtt {
             self.base_rtt = rtt.min(2 * self.election_timeout);
         }
-        self.resize(rtt, request.in_flight, bytes);
+        let delay = i128::from(ack.micros) - request.sent_at.as_micros().cast_signed();
+        if request.measures_base || delay < self.base_delay {
+            self.base_delay = delay;
+        }
+        let queue = Duration::from_micros((delay - self.base_delay) as u64).min(rtt);
+        self.resize(rtt, queue, request.in_flight, bytes);
         Some(request.position)
     }
 
-    /// Moves toward what the link carries within the target, by at most the `acknowledged` bytes.
-    fn resize(&mut self, rtt: Duration, in_flight: usize, acknowledged: usize) {
-        let target = self.base_rtt + self.max_queue();
-        let fitting = if rtt <= self.base_rtt + self.max_queue() / 2 {
-            self.delivered.max(2 * in_flight)
+    /// Moves toward the size that just fills the queue, by at most the `acknowledged` bytes.
+    fn resize(&mut self, rtt: Duration, queue: Duration, in_flight: usize, acknowledged: usize) {
+        let rtt = rtt.max(Duration::from_micros(1));
+        let carried_in =
+            |time: Duration| (in_flight as u128 * time.as_nanos() / rtt.as_nanos()) as usize;
+        let fitting = if queue <= self.max_queue() / 2 {
+            // Growth overshoots until the queue shows, which takes longer on a long link.
+            let growth = rtt.min(self.election_timeout / 3);
+            self.delivered.max(carried_in(rtt + growth))
         } else {
-            (in_flight as u128 * target.as_nanos() / rtt.as_nanos()) as usize
+            carried_in(rtt.saturating_sub(queue) + self.max_queue())
         };
-        let size = if rtt <= target {
+        let size = if queue <= self.max_queue() {
             fitting.clamp(self.size, self.size + acknowledged)
         } else {
             fitting.clamp(self.size.saturating_sub(acknowledged), self.size)

@@ -1,6 +1,7 @@
 //! How a member's disk space limits client writes and snapshots.
 
 use crate::router::{DiskSpace, WriteCapacity};
+use crate::snap::Chunk;
 
 /// How a member's disk space affects it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -57,14 +58,38 @@ impl SpaceState {
     }
 
     /// Like [`Self::free_for_snapshot`], for a member that may
-    /// [need the snapshot](super::DiskOutput::needs_snapshot) to restore the quorum.
+    /// [need the snapshot](super::DiskOutput::needs_snapshot) to restore the quorum. The snapshot
+    /// must leave half of the reserve, but the temporary files of its installation need not.
     #[doc(hidden)]
     #[must_use]
-    pub fn free_for_chunk(self, is_needed: bool, [data, wal]: [DiskSpace; 2], offset: u64) -> u64 {
-        if is_needed && offset == 0 {
-            data.free.saturating_sub(data.reserve() / 2)
-        } else {
-            self.free_for_snapshot(data, wal, offset)
+    pub fn free_for_chunk(
+        self,
+        is_needed: bool,
+        [data, wal]: [DiskSpace; 2],
+        chunk: &Chunk,
+    ) -> u64 {
+        if !is_needed || chunk.offset > 0 {
+            return self.free_for_snapshot(data, wal, chunk.offset);
+        }
+        let spare = data.free.saturating_sub(data.reserve() / 2);
+        if chunk.total.max(chunk.end()) <= spare { data.free } else { spare }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snap::SnapshotSpace;
+    use crate::types::LogId;
+
+    #[test]
+    fn a_needed_snapshot_may_use_half_of_the_reserve() {
+        let disks = [DiskSpace { size: 1 << 30, free: 90 << 20, merging: 0 }; 2];
+        for (is_needed, mib, fits) in [(true, 26, true), (true, 27, false), (false, 1, false)] {
+            let (snapshot, bytes) = (LogId::default(), "rows".into());
+            let chunk = Chunk { snapshot, offset: 0, bytes, last: false, total: mib << 20 };
+            let free = SpaceState::Paused.free_for_chunk(is_needed, disks, &chunk);
+            assert_eq!(SnapshotSpace { free, store: 0 }.lacks(&chunk).is_none(), fits, "{mib} MiB");
         }
     }
 }

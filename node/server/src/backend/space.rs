@@ -15,7 +15,7 @@ use quorate_core::api::etcdserverpb::AlarmMember;
 use quorate_core::maintenance::Sizes;
 use quorate_core::member::{RESUME_BYTES, SpaceState};
 use quorate_core::router::{DiskSpace, WriteCapacity};
-use quorate_core::snap::{SnapshotSpace, space_for_tables};
+use quorate_core::snap::{Chunk, SnapshotSpace, space_for_tables};
 use quorate_core::store::{Store, alarm_name};
 use quorate_core::types::NodeId;
 use tokio::sync::watch;
@@ -169,11 +169,11 @@ impl Space {
         (data, wal)
     }
 
-    /// Measures the space available for a snapshot's chunks from `offset` on.
-    pub fn space_for_snapshot(&self, offset: u64) -> SnapshotSpace {
+    /// Measures the space available for a snapshot's chunks from this one on.
+    pub fn space_for_snapshot(&self, chunk: &Chunk) -> SnapshotSpace {
         let (data, (_, wal)) = (measure(&self.disks.directories.data), self.measured_disks());
         let is_needed = self.needs_snapshot.load(Ordering::Relaxed);
-        let free = self.state().free_for_chunk(is_needed, [data, wal], offset);
+        let free = self.state().free_for_chunk(is_needed, [data, wal], chunk);
         SnapshotSpace { free, store: self.table_bytes.load(Ordering::Relaxed) }
     }
 

@@ -7,7 +7,8 @@
 //!   | length + control and probe bit | 0: ping, 1: pong | time |         since protocol 4
 //!   | length + control and probe bit | 2 | disk report, 24 bytes |       since protocol 5
 //!   | length + control and bulk bit  | 0: more, 1: last | message: u64 | offset: u32 | fragment |
-//!   | length + control and bulk bit  | 2: request, 3: acknowledgment | ID: u64 |
+//!   | length + control and bulk bit  | 2: request | ID: u64 |
+//!   | length + control and bulk bit  | 3: acknowledgment | ID: u64 | microseconds: u64 |
 //! ```
 //! Bulk frames exist since protocol 6. It also puts two CRC-32C words after every length: that of
 //! the content, and that of the header's first two words.
@@ -22,7 +23,7 @@ use std::{fmt, io};
 use bytes::{Buf, BytesMut};
 use crc32c::crc32c;
 use quorate_core::link::bulk::{
-    BulkFrame, FRAGMENT_OVERHEAD, Fragment, MAX_MESSAGE_BYTES as MAX_ENVELOPE, Position,
+    Ack, BulkFrame, FRAGMENT_OVERHEAD, Fragment, MAX_MESSAGE_BYTES as MAX_ENVELOPE, Position,
 };
 use quorate_core::link::{Beat, FRAGMENTS, MAX_CONNECTIONS, TWO_WAY};
 use quorate_core::member::DiskReport;
@@ -85,8 +86,8 @@ impl Framing {
     }
 
     /// Encodes the response to a request for an acknowledgment.
-    pub fn ack(self, id: u64) -> Vec<u8> {
-        self.frame(IS_CONTROL | IS_BULK, &tagged(3, id))
+    pub fn ack(self, Ack { id, micros }: Ack) -> Vec<u8> {
+        self.frame(IS_CONTROL | IS_BULK, &[&tagged(3, id)[..], &micros.to_be_bytes()].concat())
     }
 
     /// Encodes a keepalive frame.
@@ -212,7 +213,7 @@ pub enum Frame<'a> {
     Envelope(&'a [u8]),
     Bulk(BulkFrame<'a>),
     /// The response to a request for an acknowledgment.
-    Ack(u64),
+    Ack(Ack),
     /// Lists the connections on which the peer receives our data.
     Keepalive(Beat),
     Probe(Probe),
@@ -301,7 +302,9 @@ fn read_bulk(content: &[u8]) -> Option<Frame<'_>> {
             Some(Frame::Bulk(BulkFrame::Fragment(Fragment { start, is_last: *tag == 1, bytes })))
         }
         (2, []) => Some(Frame::Bulk(BulkFrame::AckRequest(number))),
-        (3, []) => Some(Frame::Ack(number)),
+        (3, _) => {
+            Some(Frame::Ack(Ack { id: number, micros: u64::from_be_bytes(rest.try_into().ok()?) }))
+        }
         _ => None,
     }
 }

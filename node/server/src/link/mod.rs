@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
 use quorate_core::link::DISK_REPORTS;
-use quorate_core::link::bulk::{ChannelStatus, Fragment, Oversized};
+use quorate_core::link::bulk::{Ack, ChannelStatus, Fragment, Oversized};
 use quorate_core::member::DiskReport;
 use quorate_core::raft::Envelope;
 use quorate_core::types::NodeId;
@@ -136,9 +136,16 @@ impl Link {
         outbound.send([], &self.metrics.sent, now);
     }
 
+    pub fn set_spare_route(&self, route: Option<Route>) {
+        self.lock().spare = route;
+    }
+
     /// Sends a report if the peer can read it. A dropped one is replaced by the next.
     pub fn send_disk_report(&self, report: DiskReport) {
-        if let Some(route) = self.lock().route().filter(|route| route.framing.0 >= DISK_REPORTS) {
+        let now = self.created.elapsed();
+        if let Some(route) =
+            self.lock().control_route(now).filter(|it| it.framing.0 >= DISK_REPORTS)
+        {
             let _ = route.writer.send(route.framing.disk_report(report));
         }
     }
@@ -166,14 +173,17 @@ impl Link {
 
     /// Responds over the route, because the request's connection may work in only one direction.
     pub fn on_ack_request(&self, process: u64, id: u64) {
-        if let Some(route) = self.lock().route().filter(|it| it.channel() == Some(process)) {
-            let _ = route.writer.send(route.framing.ack(id)); // The peer retries.
+        let now = self.created.elapsed();
+        if let Some(route) =
+            self.lock().control_route(now).filter(|it| it.channel() == Some(process))
+        {
+            let _ = route.writer.send(route.framing.ack(Ack::new(id, now))); // The peer retries.
         }
     }
 
-    pub fn on_ack(&self, id: u64) {
+    pub fn on_ack(&self, ack: Ack) {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
-        outbound.channel.on_ack(id, now);
+        outbound.channel.on_ack(ack, now);
         outbound.send([], &self.metrics.sent, now);
     }
 

@@ -29,6 +29,7 @@ pub struct Route {
 /// The active connection, and the channel that outlives it.
 pub struct Outbound {
     route: Option<Route>,
+    pub spare: Option<Route>,
     pub channel: Channel,
 }
 
@@ -63,11 +64,21 @@ impl Route {
 
 impl Outbound {
     pub fn new(election_timeout: Ticks) -> Self {
-        Self { route: None, channel: Channel::new(election_timeout, SEGMENT_BYTES) }
+        Self { route: None, spare: None, channel: Channel::new(election_timeout, SEGMENT_BYTES) }
     }
 
     pub fn route(&self) -> Option<&Route> {
         self.route.as_ref()
+    }
+
+    /// Returns the connection for everything but bulk data.
+    pub fn control_route(&self, now: Duration) -> Option<&Route> {
+        self.detour(now).or(self.route())
+    }
+
+    fn detour(&self, now: Duration) -> Option<&Route> {
+        let process = self.route()?.channel();
+        self.spare.as_ref().filter(|it| self.channel.is_blocked(now) && it.channel() == process)
     }
 
     pub fn set_route(&mut self, route: Option<Route>, now: Duration) {
@@ -94,7 +105,7 @@ impl Outbound {
                 continue;
             }
             self.channel.on_bypass(&envelope);
-            let Some(route) = &self.route else {
+            let Some(route) = self.control_route(now) else {
                 metrics.dropped.add(1);
                 continue;
             };
@@ -103,6 +114,9 @@ impl Outbound {
             if bundle.size >= BUNDLE_BYTES {
                 route.write(&mut bundle, metrics);
             }
+        }
+        if let Some(detour) = self.detour(now) {
+            detour.write(&mut bundle, metrics);
         }
         self.write_with_fragments(bundle, metrics, now);
     }

@@ -95,6 +95,7 @@ impl PeerConnections {
             connection.task.abort();
         }
         self.link.set_route(None);
+        self.link.set_spare_route(None);
         self.processes().remove(self.link.peer);
     }
 
@@ -124,6 +125,8 @@ impl PeerConnections {
         let mut outputs = Vec::new();
         state.machine.step(input, &mut outputs);
         outputs.into_iter().for_each(|output| self.execute(state, output));
+        self.link
+            .set_spare_route(state.machine.spare_route().and_then(|id| state.route(id)).cloned());
     }
 
     fn execute(self: &Arc<Self>, state: &mut State, output: Output) {

@@ -122,9 +122,9 @@ impl<'a> Reader<'a> {
                         }
                     }
                     Frame::Bulk(BulkFrame::AckRequest(id)) => {
-                        self.link.on_ack_request(*process, id)
+                        self.link.on_ack_request(*process, id);
                     }
-                    Frame::Ack(id) => self.link.on_ack(id),
+                    Frame::Ack(ack) => self.link.on_ack(ack),
                     Frame::Keepalive(beat) => tell(link::Input::Beat(id, beat)),
                     Frame::Probe(Probe::Ping(time)) => {
                         // If this is dropped, the peer only misses one measurement.

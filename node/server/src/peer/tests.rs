@@ -67,7 +67,7 @@ fn fuzz_frames() {
         Framing(5).probe(Probe::Ping(9)),
         Framing(5).probe(Probe::Pong(9)),
         Framing(5).close("it stops"),
-        Framing(6).ack(9),
+        Framing(6).probe(Probe::Ping(9)),
         [&16_u32.to_be_bytes()[..], &[7; 16]].concat(),
         envelope,
     ];

@@ -67,8 +67,13 @@ impl Liveness {
             return;
         };
         let Some(follower) = cluster.hosts[laggard].view() else { return };
+        // A snapshot that waits for the link to return keeps the leader from truncating its log.
+        let sender = cluster.leader().and_then(|member| cluster.hosts[member].as_running());
+        let needs_snapshot = leader.base.index > follower.last.index
+            || (cluster.plan.settings.bulk_fragments
+                && sender.is_some_and(|it| it.snapshots.captures() > 0));
         let stage = match stage {
-            Stage::Partitioned if leader.base.index <= follower.last.index => Stage::Partitioned,
+            Stage::Partitioned if !needs_snapshot => Stage::Partitioned,
             Stage::Partitioned => {
                 cluster.log(format_args!("{} is let back in", Name(laggard)));
                 cluster

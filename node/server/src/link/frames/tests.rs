@@ -146,7 +146,7 @@ fn checksummed_frames() -> Vec<(Vec<u8>, String)> {
         (framing.probe(Probe::Pong(3)), Frame::Probe(Probe::Pong(3))),
         (framing.disk_report(report), Frame::DiskReport(report)),
         (framing.close("enough"), Frame::Close("enough".to_owned())),
-        (framing.ack(4), Frame::Ack(4)),
+        (framing.ack(Ack { id: 4, micros: 9 }), Frame::Ack(Ack { id: 4, micros: 9 })),
         bulk(BulkFrame::AckRequest(5)),
         bulk(BulkFrame::Fragment(Fragment { start, is_last: false, bytes: b"first" })),
         bulk(BulkFrame::Fragment(Fragment { start, is_last: true, bytes: b"last" })),

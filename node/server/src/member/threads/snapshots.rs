@@ -140,7 +140,7 @@ impl SnapshotThread {
             self.member.snapshot_progress.begin(from, piece.chunk.total);
         }
         let mut ops = Vec::new();
-        let space = self.member.space.space_for_snapshot(piece.chunk.offset);
+        let space = self.member.space.space_for_snapshot(&piece.chunk);
         let (pending, rejection) = self.snapshots.lock().keep(piece, space, &mut ops);
         self.execute(&ops);
         if let Some(incoming) = &mut self.incoming {
