@@ -128,6 +128,9 @@ impl Progress {
         match &mut self.mode {
             Mode::Probe { awaiting_response } => {
                 *awaiting_response = true;
+                if let Some(transit) = &mut self.transit {
+                    transit.is_sending |= !request.entries.is_empty(); // Until the next report.
+                }
                 self.retry_elapsed = Ticks(0);
             }
             Mode::Replicate if request.entries.is_empty() => {}
@@ -247,6 +250,10 @@ impl Progress {
         self.inflights.clear();
         self.reset_retry_timer();
         self.assert_invariant();
+    }
+
+    pub(crate) fn has_probe_in_transit(&self) -> bool {
+        matches!(self.mode, Mode::Probe { awaiting_response: true }) && self.is_in_transit()
     }
 
     fn is_in_transit(&self) -> bool {

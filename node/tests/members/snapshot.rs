@@ -38,6 +38,15 @@ async fn wait_for_log_compaction(members: &[Server]) {
     }
 }
 
+/// Ends the term in which the leader retains its log for a follower that may still reconnect.
+async fn change_leader(members: &[Server]) {
+    let old = leader(&members[..2]).await;
+    let new = members[1 - old].client().await.status().await.unwrap().header.unwrap().member_id;
+    let (path, body) =
+        ("/v3/maintenance/transfer-leadership", format!(r#"{{"targetID":"{new}"}}"#));
+    wait("a transfer", || members[..2].iter().find(|it| it.post(path, &body).0 == 200));
+}
+
 /// Returns the last compacted Raft index that the member has logged, or 0 if there is none.
 pub fn compacted_index(member: &Server) -> u64 {
     let log = member.log();
@@ -94,9 +103,11 @@ async fn a_lagging_member_catches_up_from_a_snapshot_despite_load_and_kills() {
     kill_at(&mut members[2], "another part", |member| has_file(member, ".tmp"));
     kill_at(&mut members[2], "a whole snapshot", |member| has_file(member, ".snap"));
     // On restart it installs the snapshot that it has received. Make it need another one.
+    change_leader(&members).await;
     wait_for_log_compaction(&members).await;
     let replaced = |member: &Server| member.log().contains(INSTALLED);
     kill_at(&mut members[2], "the store to be replaced", replaced);
+    change_leader(&members).await;
     wait_for_log_compaction(&members).await;
     let before = members[2].log().len();
     members[2].start();

@@ -106,16 +106,17 @@ fn any_member_raises_the_alarm_when_a_majority_is_full() {
 }
 
 #[test]
-fn a_member_stays_paused_if_its_backlog_would_fill_its_disk() {
-    // The member has at least 32 MiB free, and at most 128.
-    for (puts, resumes) in [(2, true), (32, false)] {
+fn a_member_takes_a_snapshot_if_its_backlog_would_fill_its_disk() {
+    // The member's WAL disk has at least 32 MiB free, and at most 128. Its data disk has space.
+    for (puts, snapshots) in [(2, 0), (32, 1)] {
         let puts = "op client 0 think 100ms put k1 size 1400000;".repeat(puts);
         let run = Trace::without_defaults(&format!(
             "duration 14s; op client 0 think 3s put k1; {puts} \
              fault at 2s for 12s low-disk-space 2; fault at 9s for 5s crash 3"
         ));
         let position = |text| run.0.iter().position(|line| line.contains(text)).unwrap();
-        assert_eq!(position("n2 is not paused") < position("end fault"), resumes);
+        assert!(position("n2 is not paused") < position("end fault"));
+        assert_eq!(run.count("n2 installs"), snapshots);
     }
 }
 

@@ -15,7 +15,7 @@ fn generated_plans_pass_with_other_election_settings() {
             [0, 0, 0, 2, 4][seed as usize % 5] * settings.election_timeout;
         if !settings.pre_vote {
             settings.availability_check = AvailabilityCheck::Off;
-            settings.catchup_check = false;
+            (settings.catchup_check, settings.slow_link_check) = (false, false);
         }
         plan.to_text(Format::V3).unwrap();
         let verdict = simulate_cluster(plan, Engine::Raw, None, None).verdict;

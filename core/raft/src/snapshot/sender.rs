@@ -25,6 +25,9 @@ impl SnapshotSender {
     /// Starts or continues a transfer if follower `to` needs one.
     pub fn send_snapshot<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, to: NodeId) {
         let Some(progress) = node.role.progress_mut(to) else { return };
+        if progress.has_probe_in_transit() {
+            return; // Its entries may make a snapshot unnecessary.
+        }
         progress.probe_at_base(node.log.memory_base());
         let is_requested = core::mem::take(&mut progress.catch_up.is_requested);
         if (progress.next_index <= node.log.memory_base() || is_requested)
