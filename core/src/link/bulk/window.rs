@@ -174,10 +174,10 @@ impl Window {
         }
     }
 
-    /// Channels that share a link mistake each other's queues for distance, so a long round trip
-    /// allows only a short queue.
+    /// Channels that share a link mistake each other's queues for distance, so a very long round
+    /// trip allows a shorter queue. It must still hold a few packets, or the window cannot grow.
     fn max_queue(&self) -> Duration {
-        let share = if self.base_rtt <= self.election_timeout / 2 { 8 } else { 32 };
+        let share = if self.base_rtt <= self.election_timeout * 2 / 3 { 8 } else { 16 };
         (self.election_timeout / share).min(MAX_QUEUE.max(self.base_rtt / 2))
     }
 }
