@@ -125,7 +125,7 @@ impl Outbound {
     fn write_with_fragments(&mut self, mut bundle: Bundle, metrics: &Sent, now: Duration) {
         let Some(route) = &self.route else { return };
         loop {
-            let capacity = route.writer.capacity();
+            let mut capacity = route.writer.capacity();
             while bundle.bytes.len() < capacity
                 && let Some(frame) = self.channel.next_frame(now)
             {
@@ -133,6 +133,10 @@ impl Outbound {
                     bundle.size += fragment.bytes.len();
                 }
                 route.framing.put_bulk(frame, &mut bundle.bytes);
+                // TLS delivers only whole records, so later fragments would delay the request.
+                if matches!(frame, BulkFrame::AckRequest(_)) {
+                    capacity = 0;
+                }
             }
             let is_complete = bundle.bytes.len() < capacity;
             if !route.write(&mut bundle, metrics) || is_complete {

@@ -22,6 +22,7 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_common::stream::Stream;
+use quorate_core::link::bulk::SEGMENT_BYTES;
 use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
@@ -29,8 +30,7 @@ use tokio::task::yield_now;
 
 /// The queue limit. Reaching it means that the peer reads too slowly or not at all.
 const MAX_BACKLOG: usize = 64 << 20;
-/// Larger messages are left to the connection's task, because copying them is slow. Small queued
-/// messages are coalesced up to this size.
+/// Larger messages are left to the connection's task, because copying them is slow.
 const MAX_DIRECT_WRITE: usize = 64 << 10;
 /// Bytes that the task writes before it yields to other tasks.
 const STRIDE: usize = 256 << 10;
@@ -159,7 +159,8 @@ impl Writer {
 }
 
 impl Backlog {
-    /// Joins small pieces, to save system calls.
+    /// Joins small pieces, to save system calls. A fragment ends its piece, and thus its TLS record:
+    /// on a thin link, the wait for the rest of a record would look like congestion.
     fn add(&mut self, piece: Piece) -> Result<(), Dropped> {
         let more = piece.bytes.len() - piece.written;
         if self.bytes + more > MAX_BACKLOG {
@@ -167,7 +168,7 @@ impl Backlog {
         }
         self.bytes += more;
         match self.pieces.back_mut() {
-            Some(last) if last.bytes.len() + more <= MAX_DIRECT_WRITE => {
+            Some(last) if last.bytes.len() < SEGMENT_BYTES && more <= MAX_DIRECT_WRITE => {
                 last.bytes.extend_from_slice(&piece.bytes[piece.written..]);
             }
             Some(_) | None => self.pieces.push_back(piece),
@@ -267,6 +268,15 @@ mod tests {
         let (tried, queued) = sender.join().unwrap();
         assert!(tried > 100 && queued > 100, "one way was hardly taken: {tried}, {queued}");
         drainer.abort();
+    }
+
+    #[test]
+    fn fragments_do_not_share_a_tls_record() {
+        let writer = Writer::queued();
+        for length in [30, SEGMENT_BYTES, SEGMENT_BYTES] {
+            assert_eq!(writer.send(vec![0; length]), Ok(()));
+        }
+        assert_eq!(writer.lock().pieces.len(), 2);
     }
 
     #[tokio::test]
