@@ -38,6 +38,7 @@ mod extensions;
 mod failover;
 mod faults;
 mod figure_eight;
+mod interrupted_installs;
 mod known_to_removed;
 mod late_compaction;
 mod late_heartbeat_responses;
