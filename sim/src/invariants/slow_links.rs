@@ -36,6 +36,8 @@ pub struct SlowLinks {
     in_transit: BTreeSet<(NodeId, NodeId, Data)>,
     /// The members that have stored a part of a snapshot, but not all of it.
     receivers: BTreeSet<usize>,
+    /// The members whose latest chunk was part of a recovery snapshot.
+    recovering: BTreeSet<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -146,8 +148,17 @@ impl Checker for SlowLinks {
         Ok(())
     }
 
-    fn on_deliver(&mut self, _: &Cluster, _: usize, envelope: &Envelope) -> Check {
+    fn on_deliver(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) -> Check {
         let Envelope { from, to, ref message, .. } = *envelope;
+        if matches!(message, Message::State { .. }) {
+            self.recovering.insert(member);
+        } else if matches!(message, Message::Snapshot { .. }) && self.recovering.remove(&member) {
+            // A recovery snapshot is useless once the leader no longer retains the next entry.
+            let views = cluster.hosts[member].view().zip(cluster.hosts[index_of(from)].view());
+            if views.is_some_and(|(own, leader)| own.last.index < leader.base.index) {
+                self.receivers.remove(&member);
+            }
+        }
         if self.in_transit.is_empty() {
             return Ok(());
         }
