@@ -4,6 +4,7 @@
 //!   v1/GENERATION/base/NUMBER-CLUSTER-MEMBER-MARK.part    chunks of a snapshot; the last is .last
 //!   v1/GENERATION/log/FIRST_INDEX-MARK.seg                entries, up to the one at MARK
 //!   v1/clock/now                                          empty; shows the destination's time
+//!   v1/members/ID                                         a member's report; see `report.rs`
 //!
 //!   MARK      index - term - revision - Unix milliseconds - state hash
 //!   object    magic (8) | version (4) | item, item .. | CRC-32C (4)
@@ -247,7 +248,7 @@ impl fmt::Debug for Upload {
 #[must_use]
 pub fn is_archive_directory(name: &str) -> bool {
     match name.split('/').collect::<Vec<_>>()[..] {
-        [ROOT] | [ROOT, "clock"] => true,
+        [ROOT] | [ROOT, "clock" | "members"] => true,
         [ROOT, id] | [ROOT, id, "base" | "log"] => id.parse::<GenerationId>().is_ok(),
         _ => false,
     }

@@ -16,6 +16,7 @@ mod inventory;
 mod outcome;
 mod record;
 mod replay;
+mod report;
 mod restorer;
 mod retention;
 mod writer;
@@ -28,4 +29,6 @@ pub use self::format::{
 pub use self::interface::{Config, Failed, Lane, Listed, Notice, Now, Output, Request, Status};
 pub use self::outcome::{Defect, Flaw, RestoreError, Restored, Warning};
 pub use self::replay::Source;
+#[doc(hidden)]
+pub use self::report::Report;
 pub use self::restorer::{Restorer, Target};
