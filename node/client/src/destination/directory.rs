@@ -1,9 +1,11 @@
 //! Objects as files that only their owner can read. Several members may share the root.
 
+use std::error::Error;
+use std::fmt;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -16,6 +18,25 @@ use super::{MAX_OBJECTS, if_found};
 const DRAFT: &str = ".quorate-upload-";
 /// An older draft was left by a crash.
 const MAX_DRAFT_AGE: Duration = Duration::from_secs(3600);
+
+/// Adds the directory to an error, and keeps its code for `is_transient`.
+#[derive(Debug)]
+struct ListError {
+    directory: PathBuf,
+    source: io::Error,
+}
+
+impl fmt::Display for ListError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cannot list {}: {}", self.directory.display(), self.source)
+    }
+}
+
+impl Error for ListError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        Some(&self.source)
+    }
+}
 
 pub fn put(root: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
     make_directory(path.parent().unwrap_or(root))?;
@@ -35,9 +56,8 @@ pub fn get(path: &Path) -> io::Result<Bytes> {
 pub fn list(root: &Path, directory: &Path) -> io::Result<Vec<Listed>> {
     let (mut objects, mut pending) = (Vec::new(), vec![directory.to_owned()]);
     while let Some(directory) = pending.pop().filter(|_| objects.len() <= MAX_OBJECTS) {
-        let entries = if_found(fs::read_dir(&directory)).map_err(|error| {
-            io::Error::other(format!("cannot list {}: {error}", directory.display()))
-        })?;
+        let entries = if_found(fs::read_dir(&directory))
+            .map_err(|source| io::Error::other(ListError { directory, source }))?;
         for entry in entries.into_iter().flatten() {
             let path = entry?.path();
             let name = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();

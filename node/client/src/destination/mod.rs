@@ -1,18 +1,24 @@
 //! The directory or S3 prefix that holds an archive, as a flat set of named objects.
 
+mod connection;
 mod directory;
+mod error;
 mod s3;
 mod transport;
+mod variables;
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::{env, fmt};
 
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use quorate_core::archive::Listed;
 
+#[doc(hidden)]
+pub use self::error::is_transient;
 use self::s3::Bucket;
+use self::variables::Variables;
 
 /// Limits the memory of a listing.
 const MAX_OBJECTS: usize = 10_000_000;
@@ -31,8 +37,20 @@ impl Destination {
     /// Validates a path or URL and, for S3, the `AWS_*` variables, without contacting it. A failed
     /// S3 request is retried up to `retries` times.
     pub fn new(url: &str, retries: usize) -> io::Result<Self> {
+        let destination = Self::lenient(url, retries)?;
+        if let Kind::S3(bucket) = &destination.0 {
+            bucket.validate()?;
+        }
+        Ok(destination)
+    }
+
+    /// Like `new`, but unusable variables cause a warning, and fail each request instead.
+    #[doc(hidden)]
+    pub fn lenient(url: &str, retries: usize) -> io::Result<Self> {
         if let Some(rest) = url.strip_prefix("s3://") {
-            return Ok(Self(Kind::S3(Bucket::new(rest, retries)?)));
+            let variables = env::vars_os()
+                .map(|(name, value)| (name.display().to_string(), value.display().to_string()));
+            return Ok(Self(Kind::S3(Bucket::new(rest, retries, Variables::new(variables))?)));
         }
         let path = match url.strip_prefix("file://").filter(|path| path.starts_with('/')) {
             Some(path) => &*percent_decode_str(path).decode_utf8().map_err(invalid)?,
@@ -51,6 +69,15 @@ impl Destination {
             return Err(invalid("~ is not expanded here; use the full path"));
         }
         Ok(Self(Kind::Directory(std::path::absolute(path)?.components().collect())))
+    }
+
+    /// Describes the `AWS_*` variables that are ignored or invalid, without their values.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> &[String] {
+        match &self.0 {
+            Kind::Directory(_) => &[],
+            Kind::S3(bucket) => &bucket.warnings,
+        }
     }
 
     /// Returns the absolute path of a local archive.

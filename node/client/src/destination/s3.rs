@@ -1,30 +1,40 @@
 //! Objects under a prefix of an S3 bucket, configured by the `AWS_*` variables.
 
+use std::io;
 use std::sync::Arc;
-use std::{env, io};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
-use http::Uri;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3ConfigKey, Checksum};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{Error, ObjectStore, ObjectStoreExt, RetryConfig};
-use quorate_common::tls;
 use quorate_core::archive::{Listed, ROOT};
 
-use super::transport::Transport;
+use super::error::{is_transient, response};
+use super::variables::{Variables, is_name};
 use super::{MAX_OBJECTS, invalid};
 
 #[derive(Clone)]
 pub struct Bucket {
     pub url: String,
-    store: Arc<PrefixStore<AmazonS3>>,
+    pub warnings: Vec<String>,
+    /// Every request fails with this error, if the variables are unusable.
+    stores: Result<Arc<Stores>, String>,
+}
+
+/// A bucket with Object Lock rejects an upload without a checksum header, and some servers reject
+/// one with it. Uploads use the form that was not rejected last.
+struct Stores {
+    plain: PrefixStore<AmazonS3>,
+    checksummed: PrefixStore<AmazonS3>,
+    needs_checksum: AtomicBool,
 }
 
 impl Bucket {
     /// `location` is the URL without its scheme.
-    pub fn new(location: &str, max_retries: usize) -> io::Result<Self> {
+    pub fn new(location: &str, max_retries: usize, mut variables: Variables) -> io::Result<Self> {
         let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
         if !is_name(bucket) || prefix.contains(['?', '#', '@']) {
             return Err(invalid(
@@ -34,34 +44,72 @@ impl Bucket {
         }
         let prefix = Path::parse(prefix)
             .map_err(|_| invalid("the prefix has an empty, relative or unprintable segment"))?;
-        let trusted = env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()).map(Into::into);
-        let has_bundle = trusted.is_some();
-        let tls = tls::client::Client::new(tls::Options { trusted, ..Default::default() }, b"");
-        let tls = match tls {
-            Err(reason) if has_bundle => return Err(invalid(format!("AWS_CA_BUNDLE: {reason}"))),
-            tls => tls.map_err(|_| "the system has no trusted CAs: set AWS_CA_BUNDLE".to_owned()),
-        };
-        let store = from_environment()?
-            .with_bucket_name(bucket)
-            .with_http_connector(Transport::new(tls.map(Arc::new)))
+        let builder = variables
+            .configure(bucket)
             .with_retry(RetryConfig { max_retries, ..RetryConfig::default() })
             // Objects are deleted in order, and not every S3 server has the bulk call.
-            .with_disable_bulk_delete(true)
-            .build()?;
-        let url = format!("s3://{bucket}/{prefix}");
-        Ok(Self { url, store: Arc::new(PrefixStore::new(store, prefix)) })
+            .with_disable_bulk_delete(true);
+        let build = || -> Result<_, Error> {
+            let plain = builder.clone().build()?;
+            let mut builder = builder.with_credentials(plain.credentials().clone());
+            if builder.get_config_value(&AmazonS3ConfigKey::Checksum).is_none() {
+                builder = builder.with_checksum_algorithm(Checksum::SHA256);
+            }
+            let [plain, checksummed] =
+                [plain, builder.build()?].map(|store| PrefixStore::new(store, prefix.clone()));
+            Ok(Arc::new(Stores { plain, checksummed, needs_checksum: false.into() }))
+        };
+        let Variables { mut warnings, errors, .. } = variables;
+        let stores = match errors.is_empty() {
+            // The library's message can quote a value.
+            true => build().map_err(|_| "an AWS_* variable has an invalid value".to_owned()),
+            false => Err(errors.join("; ")),
+        };
+        if let Err(reason) = &stores {
+            warnings.push(format!("{reason}; nothing is archived until you fix that and restart"));
+        }
+        Ok(Self { url: format!("s3://{bucket}/{prefix}"), warnings, stores })
+    }
+
+    /// Fails if the variables allow no request.
+    pub fn validate(&self) -> io::Result<()> {
+        self.stores().map(drop)
+    }
+
+    fn stores(&self) -> io::Result<&Stores> {
+        self.stores.as_deref().map_err(invalid)
     }
 
     pub async fn put(&self, name: &str, content: Bytes) -> io::Result<()> {
-        Ok(self.store.put(&name.into(), content.into()).await.map(drop)?)
+        let (stores, path, content) = (self.stores()?, &Path::from(name), &content);
+        let put = |with_checksum| async move {
+            let store = if with_checksum { &stores.checksummed } else { &stores.plain };
+            io::Result::Ok(store.put(path, content.clone().into()).await.map(drop)?)
+        };
+        let with_checksum = stores.needs_checksum.load(Relaxed);
+        let Err(error) = put(with_checksum).await else { return Ok(()) };
+        let is_form_rejected = match response(&error) {
+            Some((400, _)) => !is_transient(&error),
+            Some((403 | 501, _)) => with_checksum,
+            Some(_) | None => false,
+        };
+        if !is_form_rejected {
+            return Err(error);
+        }
+        // Stored first, because the caller may cancel a slow upload.
+        stores.needs_checksum.store(!with_checksum, Relaxed);
+        let Err(second) = put(!with_checksum).await else { return Ok(()) };
+        stores.needs_checksum.store(with_checksum, Relaxed);
+        // The response to the upload without a checksum would hide the cause under Object Lock.
+        Err(if with_checksum { error } else { second })
     }
 
     pub async fn get(&self, name: &str) -> io::Result<Bytes> {
-        Ok(self.store.get(&name.into()).await?.bytes().await?)
+        Ok(self.stores()?.plain.get(&name.into()).await?.bytes().await?)
     }
 
     pub async fn list(&self, prefix: &str) -> io::Result<Vec<Listed>> {
-        let objects = self.store.list(Some(&prefix.into())).map_ok(|object| Listed {
+        let objects = self.stores()?.plain.list(Some(&prefix.into())).map_ok(|object| Listed {
             name: object.location.into(),
             size: object.size,
             modified: u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0),
@@ -74,39 +122,6 @@ impl Bucket {
     }
 
     pub async fn delete(&self, name: &str) -> io::Result<()> {
-        Ok(self.store.delete(&name.into()).await?)
+        Ok(self.stores()?.plain.delete(&name.into()).await?)
     }
-}
-
-/// Unlike the library's `from_env`, ignores empty values and the newline that a mounted secret
-/// often has, and rejects a value with which every request would fail.
-fn from_environment() -> io::Result<AmazonS3Builder> {
-    let mut builder = AmazonS3Builder::new();
-    for (name, value) in env::vars_os() {
-        let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
-        let (Ok(key), value) = (name.to_lowercase().parse(), value.trim()) else { continue };
-        if !name.starts_with("AWS_") || value.is_empty() {
-            continue;
-        }
-        if name.starts_with("AWS_ENDPOINT") && !is_endpoint(value) {
-            return Err(invalid(format!(
-                "{name} must be an http:// or https:// URL without credentials or a query"
-            )));
-        }
-        if value.contains(char::is_control) || name.ends_with("_REGION") && !is_name(value) {
-            return Err(invalid(format!("{name} contains an invalid character")));
-        }
-        builder = builder.with_config(key, value);
-    }
-    Ok(builder)
-}
-
-fn is_name(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
-}
-
-fn is_endpoint(text: &str) -> bool {
-    !text.contains(['@', '?', '#'])
-        && text.parse().is_ok_and(|uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")))
 }

@@ -4,6 +4,8 @@
 //! token, so only its code is passed on.
 
 use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,22 +13,27 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::Uri;
-use http_body_util::{BodyExt, Limited};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::{Client, connect};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpService,
 };
+use object_store::{ClientConfigKey, ClientOptions};
 use quorate_common::net::tcp::describe;
 use quorate_common::stream::Stream;
 use quorate_common::tls::client::SharedClient;
 use quorate_core::archive::MAX_OBJECT_BYTES;
+use socket2::SockRef;
 use tokio::time::timeout;
 use tower::Service;
+
+use super::connection::{Connection, ResetOnDrop};
+use super::error::causes;
+use super::invalid;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limits the wait for a response, and for each piece of its body. Downloads may share a slow link.
@@ -38,21 +45,32 @@ type AnyError = Box<dyn Error + Send + Sync>;
 
 /// A pool of HTTP/1.1 connections.
 #[derive(Clone, Debug)]
-pub struct Transport(Client<Dialer, HttpRequestBody>);
+pub struct Transport {
+    pool: Client<Dialer, HttpRequestBody>,
+    allows_http: bool,
+}
 
 impl Transport {
     /// Only HTTPS requests fail with the error in `tls`.
     pub fn new(tls: Result<SharedClient, String>) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
-        Self(builder.pool_idle_timeout(IDLE_TIMEOUT).build(Dialer(tls)))
+        Self { pool: builder.pool_idle_timeout(IDLE_TIMEOUT).build(Dialer(tls)), allows_http: true }
     }
 
-    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, AnyError> {
-        let (head, frames) = in_time(self.0.request(request)).await??.into_parts();
+    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, AnyError> {
+        if !self.allows_http && request.uri().scheme_str() != Some("https") {
+            return Err(invalid("AWS_ENDPOINT_URL_STS must be an https:// URL").into());
+        }
+        // Declared first and so dropped last, or the pool could close the connection gracefully.
+        let mut response;
+        let reset = ResetOnDrop::new(&mut request);
+        response = self.pool.request(request);
+        let (head, frames) = in_time(&mut response).await??.into_parts();
         let (mut frames, mut body) = (Limited::new(frames, MAX_OBJECT_BYTES as usize), Vec::new());
         while let Some(frame) = in_time(frames.frame()).await? {
             body.extend_from_slice(&frame?.into_data().unwrap_or_default());
         }
+        reset.disarm();
         let body = if head.status.is_success() { Bytes::from(body) } else { error_code(&body) };
         Ok(HttpResponse::from_parts(head, body.into()))
     }
@@ -69,17 +87,23 @@ fn error_code(body: &[u8]) -> Bytes {
 }
 
 impl HttpConnector for Transport {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let allows_http =
+            options.get_config_value(&ClientConfigKey::AllowHttp).is_some_and(|it| it == "true");
+        Ok(HttpClient::new(Self { allows_http, ..self.clone() }))
     }
 }
 
 #[tonic::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // This kind allows a retry, which is safe because objects are immutable.
-        let kind = HttpErrorKind::Request;
-        self.send(request).await.map_err(|it| HttpError::new_boxed(kind, describe(&*it).into()))
+        self.send(request).await.map_err(|error| {
+            let is_permanent = error.is::<LengthLimitError>()
+                || causes::<io::Error>(&*error).any(|it| it.kind() == ErrorKind::InvalidInput);
+            // `Request` allows a retry, which is safe because all requests are idempotent.
+            let kind = if is_permanent { HttpErrorKind::Unknown } else { HttpErrorKind::Request };
+            HttpError::new_boxed(kind, describe(&*error).into())
+        })
     }
 }
 
@@ -87,15 +111,13 @@ impl HttpService for Transport {
 struct Dialer(Result<SharedClient, String>);
 
 impl Dialer {
-    async fn dial(self, uri: Uri) -> Result<TokioIo<Stream>, AnyError> {
+    async fn dial(self, uri: Uri) -> Result<TokioIo<Connection>, AnyError> {
         let mut tcp = connect::HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        if uri.scheme_str() != Some("https") {
-            return Ok(TokioIo::new(Stream::Tcp(tcp.call(uri).await?.into_inner())));
-        }
-        let stream = match Matcher::from_env().intercept(&uri) {
+        let is_https = uri.scheme_str() == Some("https");
+        let stream = match Matcher::from_env().intercept(&uri).filter(|_| is_https) {
             None => tcp.call(uri.clone()).await?,
             Some(proxy) => {
                 let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
@@ -106,13 +128,22 @@ impl Dialer {
                 stream.map_err(|error| format!("through HTTPS_PROXY: {}", describe(&error)))?
             }
         };
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        Ok(TokioIo::new(self.0?.connect(Stream::Tcp(stream.into_inner()), host).await?))
+        let socket = Arc::new(SockRef::from(stream.inner()).try_clone()?);
+        let mut stream = Stream::Tcp(stream.into_inner());
+        if is_https {
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+            let handshake = self.0.map_err(invalid)?.handshake(stream, host).await;
+            stream = handshake.map_err(|error| match error.kind() {
+                ErrorKind::InvalidData => invalid(error),
+                _ => error,
+            })?;
+        }
+        Ok(TokioIo::new(Connection { stream, socket }))
     }
 }
 
 impl Service<Uri> for Dialer {
-    type Response = TokioIo<Stream>;
+    type Response = TokioIo<Connection>;
     type Error = AnyError;
     type Future = BoxFuture<'static, Result<Self::Response, AnyError>>;
 

@@ -1,5 +1,6 @@
 //! TLS for outgoing connections, from a member to its peers or from a client to a cluster.
 
+use std::io;
 use std::sync::Arc;
 
 use tokio_rustls::TlsConnector;
@@ -26,12 +27,23 @@ impl Client {
 
     /// Performs the TLS handshake with `host`.
     pub async fn connect(&self, stream: Stream, host: &str) -> Result<Stream, String> {
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| format!("\"{host}\" is not a valid TLS server name"))?;
+        self.handshake(stream, host).await.map_err(|error| error.to_string())
+    }
+
+    /// Like `connect`. An error of TLS, unlike one of the network, has the kind `InvalidData`.
+    #[doc(hidden)]
+    pub async fn handshake(&self, stream: Stream, host: &str) -> io::Result<Stream> {
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
+            let reason = format!("\"{host}\" is not a valid TLS server name");
+            io::Error::new(io::ErrorKind::InvalidData, reason)
+        })?;
         let connector = TlsConnector::from(self.config.get());
         match connector.connect(name, stream).await {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
-            Err(error) => Err(format!("TLS handshake failed: {}", explain(&error))),
+            Err(error) => Err(io::Error::new(
+                error.kind(),
+                format!("TLS handshake failed: {}", explain(&error)),
+            )),
         }
     }
 }
