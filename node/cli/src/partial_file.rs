@@ -8,6 +8,8 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use quorate_client::failure::{Exit, Failure};
+use quorate_common::fs::sync_directory;
+use quorate_common::to_stderr;
 
 /// The number of bytes between background syncs.
 const SYNC_INTERVAL_BYTES: usize = 16 << 20;
@@ -56,14 +58,26 @@ impl PartialFile {
             .map_err(|error| output_error(format!("could not open {part} ({error})")))
     }
 
-    /// Syncs the file, and renames it to its final path.
+    /// Syncs the file, and durably renames it to its final path.
     pub fn finish(mut self) -> Result<(), Failure> {
         let synced = self.thread.take().map_or(Ok(()), SyncThread::join);
         synced.and_then(|()| self.file.sync_all()).map_err(|error| self.failed(&error))?;
         let (part, path) = (self.part.display(), self.path.display());
         let renamed = fs::rename(&self.part, &self.path);
-        renamed
-            .map_err(|error| output_error(format!("could not rename {part} to {path} ({error})")))
+        renamed.map_err(|error| {
+            output_error(format!("could not rename {part} to {path} ({error})"))
+        })?;
+        let directory = self.path.parent().filter(|it| *it != Path::new(""));
+        // The directory may be writable but not readable, and not every file system can sync one.
+        if let Err(error) = sync_directory(directory.unwrap_or(Path::new("."))) {
+            // On most journaling file systems, this also persists the new name.
+            self.file.sync_all().ok();
+            to_stderr!(
+                "Warning: could not sync the directory of {path} ({error}); run `sync` so that \
+                 the backup survives a power loss"
+            );
+        }
+        Ok(())
     }
 
     fn failed(&self, error: &io::Error) -> Failure {

@@ -100,7 +100,7 @@ fn one_bad_byte_costs_one_value() {
     let (code, output) = save(&member, &["--salvage"]);
     assert!(code == Some(7) && output.contains("keys up to revision 2"), "{output}");
     assert!(output.contains("old values and deleted keys may reappear"), "{output}");
-    assert!(!output.contains("ARKED"), "{output}");
+    assert!(!output.contains("ARKED") && !output.contains("--bump-revision"), "{output}");
     assert_eq!(metadata_tree(&member.data), before);
 
     let etcds = [Release::installed, Release::three_five].map(|it| it("one_bad_byte (in etcd)"));
@@ -153,6 +153,21 @@ fn a_salvage_without_loss_equals_an_ordinary_backup() {
     for file in ["identity", "store/version", "store/keyspaces/1/current", "store/0.jnl"] {
         fs::write(member.data.join("member").join(file), "corrupted").unwrap();
         assert!(saved(&["--salvage"]) == ordinary, "{file}");
+    }
+}
+
+#[test]
+fn an_unknown_last_revision_comes_with_advice_to_bump_it() {
+    for lost in ["member/store", "member/wal"] {
+        let mut source = Server::single();
+        source.run();
+        let mut member = in_tables(source);
+        member.run();
+        ctl(&member, "put a 1");
+        member.kill();
+        fs::remove_dir_all(member.data.join(lost)).unwrap();
+        let (code, output) = save(&member, &["--salvage", "--without-auth"]);
+        assert!(code == Some(7) && output.contains("--bump-revision"), "{lost}: {output}");
     }
 }
 

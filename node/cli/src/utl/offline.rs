@@ -79,7 +79,16 @@ pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
     let store = open(data, None).and_then(|data| read_without_log(&data)).map_err(failed)?;
     save_store(&store, path)?;
     to_stderr!("Warning: the backup omits all writes after revision {}", store.revision());
+    advise_bump(&store);
     Ok(())
+}
+
+fn advise_bump(store: &Store) {
+    to_stderr!(
+        "Warning: clients may have seen a revision above {}; restore with --mark-compacted and a \
+         --bump-revision that exceeds the difference, such as 1000000000 plus all earlier bumps",
+        store.revision()
+    );
 }
 
 /// `snapshot save --salvage`: a backup of everything that is still readable.
@@ -102,7 +111,7 @@ pub fn salvage(
         )));
     }
     let data = open(data, wal).map_err(failed)?;
-    let Salvage { store, losses, is_corrupt, is_torn, .. } =
+    let Salvage { store, losses, is_corrupt, is_torn, is_revision_unknown, .. } =
         salvage_stopped(&data, without_auth).map_err(failed)?;
     save_store(&store, path)?;
     if is_torn {
@@ -110,6 +119,9 @@ pub fn salvage(
             "Warning: ignored an incomplete write at the end of the WAL; unless a crash \
              interrupted it, the latest changes to keys or auth data are missing"
         );
+    }
+    if is_revision_unknown || is_torn {
+        advise_bump(&store);
     }
     if without_auth {
         to_stderr!(

@@ -52,6 +52,9 @@ pub struct Salvaged {
     pub store: Store,
     /// What is missing or uncertain. Contains no values or secrets.
     pub losses: Vec<String>,
+    /// Whether clients may have seen a higher revision than the store's.
+    #[doc(hidden)]
+    pub is_revision_unknown: bool,
 }
 
 /// Why no store was salvaged.

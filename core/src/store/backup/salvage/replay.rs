@@ -213,7 +213,7 @@ impl State {
             // etcd 3.4 takes its revision only from a compaction that has finished.
             while store.sweep(SWEEP).left == Left::More {}
         }
-        Salvaged { store, losses }
+        Salvaged { store, losses, is_revision_unknown: self.is_revision_unknown }
     }
 }
 

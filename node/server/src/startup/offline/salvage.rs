@@ -31,6 +31,9 @@ pub struct Salvage {
     pub is_corrupt: bool,
     /// Whether the WAL ends in an incomplete write, which was ignored.
     pub is_torn: bool,
+    /// Whether clients may have seen a higher revision than the store's.
+    #[doc(hidden)]
+    pub is_revision_unknown: bool,
 }
 
 /// A WAL directory whose unreadable sectors read as corrupt ones.
@@ -58,8 +61,9 @@ pub fn salvage_stopped(data: &DataDir, without_auth: bool) -> Result<Salvage, St
         }
     }
     match salvage::salvage(inventory, &log, Arc::new(files), without_auth) {
-        Ok(salvage::Salvaged { store, losses, .. }) => {
-            Ok(Salvage { store, losses, is_corrupt: true, is_torn: log.is_torn() })
+        Ok(salvage::Salvaged { store, losses, is_revision_unknown, .. }) => {
+            let is_torn = log.is_torn();
+            Ok(Salvage { store, losses, is_corrupt: true, is_torn, is_revision_unknown })
         }
         Err(error @ salvage::Error::Auth(_)) => Err(format!(
             "{error}. No backup was written. Check that {} is the member's WAL directory, or pass \
@@ -96,6 +100,7 @@ fn read_intact(data: &DataDir) -> Result<Option<Salvage>, String> {
                 losses: Vec::new(),
                 is_corrupt: false,
                 is_torn: wal.torn > 0,
+                is_revision_unknown: false,
             }))
         }
         Err(corruption) if !is_salvageable(&corruption) => {
