@@ -12,13 +12,17 @@ use bytes::Bytes;
 
 use super::format::{CLOCK, GenerationId, Kind, Mark, Name};
 use super::interface::Listed;
+use super::objects::ObjectId;
 use super::outcome::{Defect, Flaw};
+use super::report::Report;
+use crate::types::Index;
 use crate::wal::Identity;
 
 /// The generations at a destination.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     generations: Vec<Generation>,
+    reports: Vec<Listed>,
     unrecognized: Vec<String>,
 }
 
@@ -41,12 +45,30 @@ pub struct Object {
     /// Its entry in the listing.
     pub listed: Listed,
     pub(super) name: Name,
+    /// Its position in its generation.
+    position: usize,
 }
 
 impl Object {
     /// Checks the checksum, the version and the structure of the object's content.
     pub fn verify(&self, content: &Bytes) -> Result<(), Defect> {
         self.name.decode(content).map(drop).map_err(|flaw| self.defect(flaw))
+    }
+
+    pub(super) fn id(&self) -> ObjectId {
+        (self.name.generation, self.position)
+    }
+
+    /// Returns the index before its first entry. A part of a base has no entries.
+    pub(super) fn start(&self) -> Index {
+        match self.name.kind {
+            Kind::Part { .. } => self.last_index(),
+            Kind::Segment { first, .. } => Index(first.0.saturating_sub(1)),
+        }
+    }
+
+    pub(super) fn last_index(&self) -> Index {
+        self.name.mark.id.index
     }
 
     pub(super) fn defect(&self, flaw: Flaw) -> Defect {
@@ -64,6 +86,7 @@ impl Generation {
     fn new(id: GenerationId, mut objects: Vec<Object>) -> Self {
         objects.sort_unstable_by(|one, other| one.listed.name.cmp(&other.listed.name));
         objects.dedup_by_key(|object| object.name);
+        objects.iter_mut().enumerate().for_each(|(position, it)| it.position = position);
         let (mut last_part, mut intact) = (None, 0);
         let next_index = |intact: usize| objects[intact - 1].name.mark.id.index.next();
         for object in &objects {
@@ -127,10 +150,38 @@ impl Generation {
         self.objects().fold(0, |sum, object| sum.saturating_add(object.listed.size))
     }
 
+    pub(super) fn all(&self) -> &[Object] {
+        &self.objects
+    }
+
+    /// Returns the objects after one of its own.
+    pub(super) fn after(&self, object: &Object) -> &[Object] {
+        &self.objects[object.position + 1..]
+    }
+
+    /// Returns the index before its first listed entry. Every generation of a catalog has an object.
+    pub(super) fn start(&self) -> Index {
+        self.objects[0].start()
+    }
+
+    /// Returns the first state that a name shows.
+    pub(super) fn first(&self) -> Mark {
+        self.objects[0].name.mark
+    }
+
+    /// Returns the last state that a name shows, even if it is out of reach.
+    pub(super) fn last(&self) -> Mark {
+        self.objects[self.objects.len() - 1].name.mark
+    }
+
+    /// Whether the base is still uploading, or was abandoned.
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.last_part.is_none() && self.defect.is_none()
+    }
+
     /// Returns the objects that a replay can use.
     pub(super) fn usable(&self) -> &[Object] {
-        let has_base = self.last_part.is_some_and(|last| last < self.intact);
-        if has_base { &self.objects[..self.intact] } else { &[] }
+        if self.last_part.is_some() { &self.objects[..self.intact] } else { &[] }
     }
 
     /// Returns the parts of the base, if it is complete.
@@ -167,19 +218,22 @@ impl Catalog {
     /// Builds the catalog from a recursive listing of the destination, in any order.
     pub fn new(listing: impl IntoIterator<Item = Listed>) -> Self {
         let (mut groups, mut unrecognized) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let mut reports = Vec::new();
         for listed in listing {
             match Name::parse(&listed.name) {
                 Some(name) => {
-                    groups.entry(name.generation).or_default().push(Object { listed, name });
+                    let object = Object { listed, name, position: 0 };
+                    groups.entry(name.generation).or_default().push(object);
                 }
                 None if listed.name == CLOCK => {}
+                None if Report::is_name(&listed.name) => reports.push(listed),
                 None => unrecognized.push(listed.name),
             }
         }
         let mut generations: Vec<_> =
             groups.into_iter().map(|(id, all)| Generation::new(id, all)).collect();
         generations.sort_by_key(|generation| generation.marks().next().map(|mark| mark.unix_ms));
-        Self { generations, unrecognized }
+        Self { generations, reports, unrecognized }
     }
 
     /// Returns the generations, oldest first.
@@ -194,36 +248,42 @@ impl Catalog {
         &self.unrecognized
     }
 
+    pub(super) fn reports(&self) -> &[Listed] {
+        &self.reports
+    }
+
     /// Restricts the catalog to one generation. Returns `None` if it does not exist.
     #[must_use]
     pub fn only(mut self, id: GenerationId) -> Option<Self> {
         self.generations.retain(|generation| generation.id == id);
+        // A report may describe a later generation.
+        self.reports.clear();
         (!self.generations.is_empty()).then_some(self)
     }
 
     /// Returns the restorable states before and after each run of revisions that none can restore.
     #[must_use]
     pub fn gaps(&self) -> Vec<(Mark, Mark)> {
+        let mut gaps = self.entry_gaps();
+        gaps.retain(|(reached, base)| base.revision - 1 > reached.revision);
+        gaps
+    }
+
+    /// As [`Catalog::gaps`], but includes missing entries that leave every revision restorable.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn entry_gaps(&self) -> Vec<(Mark, Mark)> {
         let mut ranges: Vec<_> = self.generations.iter().filter_map(Generation::range).collect();
         ranges.sort_by_key(|(base, _)| base.progress());
         let Some(&(mut reached, _)) = ranges.first() else { return Vec::new() };
         let mut gaps = Vec::new();
         for (base, end) in ranges {
-            if base.revision - 1 > reached.revision {
+            if base.progress() > reached.progress() {
                 gaps.push((reached, base));
             }
             reached = core::cmp::max_by_key(reached, end, |mark| mark.progress());
         }
         gaps
-    }
-
-    /// Ends a generation's range before an object that turned out to be unusable.
-    pub(super) fn exclude(&mut self, defect: Defect) {
-        let generation = self.generations.iter_mut().find(|it| it.id == defect.generation);
-        let generation = generation.expect("only listed generations are read");
-        let position = generation.usable().iter().position(|it| it.listed.name == defect.object);
-        generation.intact = position.expect("only usable objects are read");
-        generation.defect = Some(defect);
     }
 }
 

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use super::format::{GenerationId, Mark};
 use super::restorer::Target;
@@ -15,12 +16,24 @@ use crate::store::{Damage, Store};
 pub struct Restored {
     /// The state, with all values in memory.
     pub store: Store,
-    /// The generation that was replayed.
+    /// The generation whose base was loaded.
     pub generation: GenerationId,
     /// The last entry that was replayed.
     pub mark: Mark,
     /// Problems that did not prevent the restore.
     pub warnings: Vec<Warning>,
+    #[doc(hidden)]
+    pub disagreement: Option<Disagreement>,
+}
+
+/// Members have different states at the requested time, and their dates differ by over a second.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Disagreement {
+    /// The lower and the higher revision at that time.
+    pub revisions: (i64, i64),
+    pub(super) restored: i64,
+    pub(super) difference_ms: u64,
 }
 
 /// A problem that did not prevent a restore.
@@ -97,6 +110,19 @@ impl fmt::Display for Warning {
                 write!(f, "generation {id} reaches revision {revision}, but its base is incomplete")
             }
         }
+    }
+}
+
+impl fmt::Display for Disagreement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { revisions: (low, high), restored, difference_ms } = *self;
+        write!(
+            f,
+            "members disagree by {:?} about that time, because of a wrong clock or lag: one had \
+             revision {low}, and another revision {high}. Using {restored}; to choose, use \
+             --revision",
+            Duration::from_millis(difference_ms)
+        )
     }
 }
 

@@ -1,89 +1,151 @@
-//! Rebuilds a store from one generation, with the store's own code and no timers.
+//! Rebuilds a store from a base and entries, with the store's own code and no timers.
 //!
-//! After each entry, the revision and the state hash must be those that the member recorded.
+//! After each entry, the revision and the state hash must be those that the member recorded. So
+//! any generation of the same history can supply an entry, and no other can.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use prost::Message;
 
 use super::catalog::{Generation, Object};
-use super::format::{Item, Kind, MAX_OBJECT_BYTES, Mark};
-use super::interface::Listed;
-use super::outcome::{Defect, Flaw};
+use super::chain::Chain;
+use super::format::{GenerationId, Item, Mark};
+use super::objects::{Objects, Read, Source};
+use super::outcome::Flaw;
 use crate::api::wire::Command;
 use crate::entry::Entry;
 use crate::request::check;
-use crate::store::{Left, Loader, Reader, Store, V2Limits};
+use crate::store::{Left, Loader, Reader, Store};
+use crate::types::Index;
 
 /// The number of changes per step of removing compacted history.
 const SWEEP_BUDGET: usize = 10_000;
+/// After this many unusable segments in a row, a replay prefers another generation.
+const MAX_FAILURES: usize = 3;
 
-/// Reads objects from the destination.
-pub trait Source {
-    /// A failure to reach the destination.
-    type Error;
+/// The positions of the chains that lead to a state, each with the last index to take from it.
+pub(super) type Route = [(usize, Index)];
 
-    /// Returns an object's content, or `None` if it does not exist.
-    fn read(&mut self, object: &Listed) -> Result<Option<Bytes>, Self::Error>;
-
-    /// Announces the next reads, for prefetching and progress. A defect cancels the rest of them.
-    fn will_replay(&mut self, _objects: &[&Listed]) {}
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Progress {
+    Applied,
+    /// No usable object on the route has the next entry.
+    Ended,
+    /// The entry's segment is now rejected, and the store is invalid.
+    Failed,
 }
 
-pub(super) enum ReadError<E> {
-    Source(E),
-    Defect(Defect),
+#[derive(Debug)]
+pub(super) struct Replay<'a> {
+    pub store: Store,
+    pub mark: Mark,
+    /// The generation of the base.
+    pub generation: GenerationId,
+    /// The announced segments, each with the last index to take from it.
+    planned: VecDeque<(&'a Object, Index)>,
+    entries: VecDeque<(&'a Object, Item)>,
+    failures: usize,
 }
 
-pub(super) type Read<T, S> = Result<T, ReadError<<S as Source>::Error>>;
-
-/// Reads and verifies an object.
-pub(super) fn read<S: Source>(source: &mut S, object: &Object) -> Read<Vec<Item>, S> {
-    let items = if object.listed.size > MAX_OBJECT_BYTES {
-        Err(Flaw::Malformed)
-    } else {
-        let content = source.read(&object.listed).map_err(ReadError::Source)?;
-        content.ok_or(Flaw::Missing).and_then(|content| object.name.decode(&content))
-    };
-    items.map_err(|flaw| ReadError::Defect(object.defect(flaw)))
-}
-
-/// Returns the store at `until`, which must be in the generation's range.
-pub(super) fn replay<S: Source>(
-    source: &mut S,
-    generation: &Generation,
-    until: Mark,
-    v2_limits: V2Limits,
-) -> Read<Store, S> {
-    let needed = generation.usable().iter().take_while(|object| match object.name.kind {
-        Kind::Part { .. } => true,
-        Kind::Segment { first, .. } => first <= until.id.index,
-    });
-    source.will_replay(&needed.clone().map(|object| &object.listed).collect::<Vec<_>>());
-    let identity = generation.identity().expect("a restorable generation has a base");
-    let (mut reader, mut store) = (Reader::new(identity.cluster, Loader::new()), Store::new());
-    for object in needed {
-        let items = read(source, object)?;
-        let unusable = |flaw| ReadError::Defect(object.defect(flaw));
-        match object.name.kind {
-            Kind::Part { is_last, .. } => {
-                let invalid = |error| unusable(Flaw::Snapshot(error));
-                items.iter().try_for_each(|(_, chunk)| reader.part(chunk)).map_err(invalid)?;
-                if is_last {
-                    store = reader.finish(object.name.mark.id).map_err(invalid)?;
-                    store.keep_v2_events(v2_limits);
-                }
-            }
-            Kind::Segment { .. } => {
-                let mut entries =
-                    items.iter().take_while(|(mark, _)| mark.id.index <= until.id.index);
-                entries.try_for_each(|item| apply(&mut store, item)).map_err(unusable)?;
+impl<'a> Replay<'a> {
+    /// Loads a generation's base, if it is usable, and plans to read its entries up to `until`.
+    pub fn load<S: Source>(
+        generation: &'a Generation,
+        until: Index,
+        objects: &mut Objects<'_, S>,
+    ) -> Read<Option<Self>, S> {
+        let parts = generation.base();
+        let (Some(identity), Some(last), [_, ..]) =
+            (generation.identity(), parts.last(), objects.usable(generation))
+        else {
+            return Ok(None);
+        };
+        let planned = plan(parts, generation.after(last), until, objects);
+        let (mut reader, mark) = (Reader::new(identity.cluster, Loader::new()), last.name.mark);
+        for part in parts {
+            let Some(items) = objects.read(part)? else { return Ok(None) };
+            if let Err(error) = items.iter().try_for_each(|(_, chunk)| reader.part(chunk)) {
+                objects.reject(part, Flaw::Snapshot(error));
+                return Ok(None);
             }
         }
-        while store.sweep(SWEEP_BUDGET).left == Left::More {}
+        let store = reader.finish(mark.id).map_err(|it| objects.reject(last, Flaw::Snapshot(it)));
+        let Ok(mut store) = store else { return Ok(None) };
+        store.keep_v2_events(objects.v2_limits);
+        let (generation, entries) = (generation.id(), VecDeque::new());
+        Ok(Some(Self { store, mark, generation, planned, entries, failures: 0 }))
     }
-    Ok(store)
+
+    /// Applies the next entry. With an empty route, it uses only the generation of the base.
+    pub fn advance<S: Source>(
+        &mut self,
+        route: &Route,
+        chains: &mut [Chain<'a>],
+        objects: &mut Objects<'_, S>,
+    ) -> Read<Progress, S> {
+        let next = self.mark.id.index.next();
+        loop {
+            if let Some((segment, item)) = self.entries.pop_front() {
+                if let Err(flaw) = apply(&mut self.store, &item) {
+                    objects.reject(segment, flaw);
+                    return Ok(Progress::Failed);
+                }
+                self.mark = item.0;
+                return Ok(Progress::Applied);
+            }
+            self.sweep();
+            if let Some(&(segment, until)) = self.planned.front().filter(|it| it.0.start() < next) {
+                self.planned.pop_front();
+                let is_usable = self.enqueue(segment, until, objects)?;
+                self.failures = if is_usable { 0 } else { self.failures + 1 };
+                if self.failures >= MAX_FAILURES {
+                    self.planned.clear();
+                }
+                continue;
+            }
+            let mut open = route.iter().filter(|(_, until)| next <= *until);
+            let copy = open.find_map(|it| Some((chains[it.0].segment_with(next, objects)?, it.1)));
+            let Some(((generation, segment), until)) = copy else { return Ok(Progress::Ended) };
+            if self.enqueue(segment, until, objects)? && self.planned.is_empty() {
+                self.planned = plan(&[], generation.after(segment), until, objects);
+            }
+        }
+    }
+
+    /// Removes the compacted history.
+    pub fn sweep(&mut self) {
+        while self.store.sweep(SWEEP_BUDGET).left == Left::More {}
+    }
+
+    /// Reads the entries that follow the current state. Returns whether the segment is usable.
+    fn enqueue<S: Source>(
+        &mut self,
+        segment: &'a Object,
+        until: Index,
+        objects: &mut Objects<'_, S>,
+    ) -> Read<bool, S> {
+        let Some(items) = objects.read(segment)? else { return Ok(false) };
+        let wanted = self.mark.id.index.next()..=until;
+        let items = items.into_iter().filter(|(mark, _)| wanted.contains(&mark.id.index));
+        self.entries.extend(items.map(|item| (segment, item)));
+        Ok(true)
+    }
+}
+
+/// Announces `parts` and the segments up to `until`, and returns the latter.
+fn plan<'a, S: Source>(
+    parts: &'a [Object],
+    segments: &'a [Object],
+    until: Index,
+    objects: &mut Objects<'_, S>,
+) -> VecDeque<(&'a Object, Index)> {
+    let needed = segments.iter().take_while(|it| it.start() < until);
+    let needed = Vec::from_iter(needed.filter(|it| !objects.is_rejected(it)));
+    let all = parts.iter().chain(needed.iter().copied());
+    objects.source.will_replay(&Vec::from_iter(all.map(|it| &it.listed)));
+    needed.into_iter().map(|segment| (segment, until)).collect()
 }
 
 fn apply(store: &mut Store, (mark, command): &Item) -> Result<(), Flaw> {

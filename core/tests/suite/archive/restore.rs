@@ -9,11 +9,11 @@ use quorate_testkit::store::auth::add_user;
 
 use super::{Bucket, IDENTITY, Member, config, tiny_objects};
 
-fn forks(bucket: &mut Bucket) -> usize {
+pub fn forks(bucket: &mut Bucket) -> usize {
     Restorer::new(bucket.catalog(), bucket).forks().unwrap().len()
 }
 
-fn needs_choice(bucket: &mut Bucket, target: Target) -> bool {
+pub fn needs_choice(bucket: &mut Bucket, target: Target) -> bool {
     bucket.revision(target).is_err_and(|error| error.contains("choose one with --generation"))
 }
 
@@ -93,6 +93,8 @@ fn a_lost_object_is_an_error_that_names_a_revision_within_reach() {
     let intact = &mut Bucket::default();
     let mut member = Member::new(intact, config());
     member.write(intact, "a");
+    // The gap keeps the first generation from replacing the second one's base.
+    member.apply(intact, [add_user("alice")]);
     member.restart(intact, tiny_objects()).write(intact, "bcd");
     let objects = intact.list(&intact.catalog().generations()[1].id().to_string());
     assert_eq!(objects.len(), 6, "three parts and three segments");

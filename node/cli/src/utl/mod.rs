@@ -13,7 +13,7 @@
 //!   ownership.rs         the owner of the files that root creates
 //! ```
 
-mod archive;
+pub(crate) mod archive;
 mod backup;
 mod flags;
 mod migration_steps;

@@ -15,6 +15,7 @@ pub fn list(mut reader: Reader, format: Format) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Feature, "archive list supports simple, table and json"));
     }
     let catalog = reader.catalog()?;
+    reader.reports_end = false;
     let forks = Restorer::new(catalog.clone(), &mut reader).forks().map_err(failed)?;
     let (generations, gaps) = (catalog.generations(), catalog.gaps());
     if format == Format::Json {
@@ -27,16 +28,22 @@ pub fn list(mut reader: Reader, format: Format) -> Result<(), Failure> {
         }));
     }
     print_table(generations.iter())?;
-    for (after, before) in gaps {
-        let (first, last) = (after.revision + 1, before.revision - 1);
-        let (from, to) = (timestamp(after), timestamp(before));
-        print_line(format!("Gap: revisions {first} to {last}, between {from} and {to}"))?;
-    }
+    gaps.iter().try_for_each(print_gap)?;
     for (one, other) in forks {
         print_line(format!("Fork: generations {one} and {other} have different histories"))?;
     }
     let mut defects = generations.iter().filter_map(Generation::defect);
     defects.try_for_each(|defect| print_line(format!("Incomplete: {defect}")))
+}
+
+pub fn print_gap(&(after, before): &(Mark, Mark)) -> Result<(), Failure> {
+    let (first, last) = (after.revision + 1, before.revision - 1);
+    let missing = if first <= last {
+        format!("revisions {first} to {last}")
+    } else {
+        format!("entries after revision {}", after.revision)
+    };
+    print_line(format!("Gap: {missing}, between {} and {}", timestamp(after), timestamp(before)))
 }
 
 pub fn print_table<'a>(generations: impl Iterator<Item = &'a Generation>) -> Result<(), Failure> {

@@ -4,8 +4,8 @@
 
 mod list;
 mod reader;
+mod verify;
 
-use std::collections::HashSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,20 +15,32 @@ use chrono::{DateTime, FixedOffset, SecondsFormat};
 use clap::{Args, Subcommand, value_parser};
 use quorate_client::failure::Failure;
 use quorate_common::{clock, go, to_stderr};
-use quorate_core::archive::{CLOCK, Generation, GenerationId, Mark, Restorer, Source, Target};
+use quorate_core::archive::{CLOCK, Catalog, GenerationId, Mark, Reports, Restorer, Target};
 
-use self::reader::Reader;
+pub(crate) use self::reader::Reader;
 use super::ownership::write_as_owner_of;
 use super::{failed, offline, print};
 use crate::output::Format;
 use crate::partial_file::PartialFile;
 
+/// What `prune` keeps at least, unless `--retention` is given.
+const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 3600);
+
 #[derive(Subcommand, Debug)]
 pub enum Archive {
     /// Shows the revisions and times that can be restored, and any gaps
     List(Selection),
-    /// Reads and checks every object
-    Verify(Selection),
+    /// Reads and checks every object, and reports gaps and the archive's age
+    Verify {
+        #[command(flatten)]
+        selection: Selection,
+        /// Also replay all entries, and fail if the archive has a gap
+        #[arg(long)]
+        replay: bool,
+        /// Fail if the archive was last current longer ago; idle members confirm it every 5m
+        #[arg(long, value_name = "DURATION", value_parser = go::parse_duration)]
+        max_age: Option<Duration>,
+    },
     /// Saves the state at a revision or time, by default the latest, as an ordinary backup
     Export {
         #[command(flatten)]
@@ -46,10 +58,11 @@ pub enum Archive {
     Prune {
         #[command(flatten)]
         selection: Selection,
-        /// Keep every revision of this period restorable
+        /// Keep every revision of this period restorable [default: 24h, or the longest
+        /// --backup-retention that a member has recorded]
         #[arg(long, value_name = "DURATION", value_parser = go::parse_duration,
-            default_value = "24h", conflicts_with = "generation")]
-        retention: Duration,
+            conflicts_with = "generation")]
+        retention: Option<Duration>,
         /// Remove the generations instead of listing them
         #[arg(long)]
         yes: bool,
@@ -68,48 +81,18 @@ pub struct Selection {
 pub fn run(command: Archive, format: Format) -> Result<(), Failure> {
     match command {
         Archive::List(selection) => list::list(Reader::open(&selection)?, format),
-        Archive::Verify(selection) => verify(Reader::open(&selection)?),
+        Archive::Verify { selection, replay, max_age } => {
+            verify::verify(Reader::open(&selection)?, replay, max_age)
+        }
         Archive::Export { selection, file, revision, time } => {
             let target = revision.map(Target::Revision).or(time.map(Target::Time));
-            export(Reader::open(&selection)?, target.unwrap_or(Target::Latest), &file)
+            let reader = Reader::for_restore(&selection.url, selection.generation)?;
+            export(reader, target.unwrap_or(Target::Latest), &file)
         }
         Archive::Prune { selection, retention, yes } => {
             prune(Reader::open(&selection)?, retention, yes)
         }
     }
-}
-
-fn verify(mut reader: Reader) -> Result<(), Failure> {
-    let catalog = reader.catalog()?;
-    let generations = catalog.generations();
-    let objects: Vec<_> = generations.iter().flat_map(Generation::objects).collect();
-    let mut problems: Vec<_> =
-        generations.iter().filter_map(Generation::defect).map(ToString::to_string).collect();
-    let mut vanished = HashSet::new();
-    reader.will_replay(&Vec::from_iter(objects.iter().map(|object| &object.listed)));
-    for object in &objects {
-        match reader.read(&object.listed).map_err(failed)? {
-            Some(content) => {
-                problems.extend(object.verify(&content).err().map(|it| it.to_string()));
-            }
-            None => _ = vanished.insert(&object.listed.name),
-        }
-    }
-    // An object that has also left the listing has expired meanwhile.
-    if !vanished.is_empty() {
-        let listing = reader.wait(reader.destination.list(""))?;
-        let lost = listing.iter().filter(|object| vanished.contains(&object.name));
-        problems.extend(lost.map(|object| format!("object {} is missing", object.name)));
-    }
-    problems.iter().try_for_each(print_line)?;
-    if !problems.is_empty() {
-        return Err(failed(format!("missing or corrupted objects: {}", problems.len())));
-    }
-    if generations.iter().all(|generation| generation.range().is_none()) {
-        return Err(failed("nothing can be restored, because no base snapshot is complete"));
-    }
-    let (objects, generations) = (objects.len() - vanished.len(), generations.len());
-    print_line(format!("The archive is intact (generations: {generations}, objects: {objects})"))
 }
 
 fn export(mut reader: Reader, target: Target, file: &Path) -> Result<(), Failure> {
@@ -119,8 +102,11 @@ fn export(mut reader: Reader, target: Target, file: &Path) -> Result<(), Failure
     }
     drop(PartialFile::create(file)?);
     let mut restorer = Restorer::new(reader.catalog()?, &mut reader);
+    // This may load other states, which should not be in memory along with the restored one.
+    let has_forks =
+        !matches!(target, Target::Revision(_)) && !restorer.forks().map_err(failed)?.is_empty();
     let restored = restorer.restore(target).map_err(failed)?;
-    if !matches!(target, Target::Revision(_)) && !restorer.forks().map_err(failed)?.is_empty() {
+    if has_forks {
         to_stderr!(
             "Warning: the archive holds several histories, and this is the one that was written \
              last; see `archive list`, and choose another with --generation"
@@ -129,18 +115,23 @@ fn export(mut reader: Reader, target: Target, file: &Path) -> Result<(), Failure
     for warning in &restored.warnings {
         to_stderr!("Warning: {warning}");
     }
+    if let Some(disagreement) = restored.disagreement {
+        to_stderr!("Warning: {disagreement}");
+    }
     let (keys, revision) = (restored.store.keys(), restored.mark.revision);
     let (time, id) = (timestamp(restored.mark), restored.generation);
     to_stderr!("Saving {keys} keys at revision {revision}, as of {time}, from generation {id}");
     offline::save_store(&restored.store, file)
 }
 
-fn prune(mut reader: Reader, retention: Duration, removes: bool) -> Result<(), Failure> {
+fn prune(mut reader: Reader, retention: Option<Duration>, removes: bool) -> Result<(), Failure> {
     // The members must still be able to replace the clock object.
     reader.destination.directory().into_iter().for_each(write_as_owner_of);
     let catalog = reader.catalog()?;
     let mut selected: Vec<_> = catalog.generations().iter().collect();
     if reader.generation.is_none() {
+        let retention = retention.map_or_else(|| default_retention(&catalog, &mut reader), Ok)?;
+        reader.is_strict = true;
         let now = clock::now().unsigned_abs();
         // A preview writes nothing. The destination's clock can only spare more generations.
         let theirs = if removes { destination_time(&reader)?.min(now) } else { now };
@@ -162,6 +153,18 @@ fn prune(mut reader: Reader, retention: Duration, removes: bool) -> Result<(), F
         print_line(format!("Removed generation {}", generation.id()))?;
     }
     Ok(())
+}
+
+fn default_retention(catalog: &Catalog, reader: &mut Reader) -> Result<Duration, Failure> {
+    let longest = Reports::read(catalog, reader).longest_retention().map_err(|name| {
+        failed(format!("cannot read the retention that {name} records; set --retention"))
+    })?;
+    let (retention, origin) = match longest.filter(|it| it.retention > DEFAULT_RETENTION) {
+        Some(it) => (it.retention, format!("the retention of member {}", it.identity.member)),
+        None => (DEFAULT_RETENTION, "because no member records a longer retention".to_owned()),
+    };
+    to_stderr!("Keeping {}, {origin}", go::duration(retention));
+    Ok(retention)
 }
 
 fn destination_time(reader: &Reader) -> Result<u64, Failure> {

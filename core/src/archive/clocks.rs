@@ -1,0 +1,102 @@
+//! Compares the members' dates of entries, so that one slow clock cannot add writes to a time.
+//!
+//! An entry is left out if a majority of the voters date it after the requested time. Only a
+//! generation that began before that time is evidence, because a restart dates old entries anew.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use super::format::Mark;
+use super::history::{History, State};
+use super::objects::{Read, Source};
+use super::outcome::Disagreement;
+use super::search::Offer;
+use crate::store::Store;
+use crate::types::{Index, NodeId};
+
+/// Members normally apply an entry within this time of each other.
+const TOLERANCE_MS: u64 = 1000;
+
+/// The entries up to the most advanced offer that a member dates after the requested time.
+struct Objection {
+    member: NodeId,
+    entries: RangeInclusive<Index>,
+    /// The member's state at that time.
+    mark: Mark,
+    /// How much later it dates them.
+    difference_ms: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Dates {
+    /// In the order of their first entries.
+    objections: Vec<Objection>,
+    /// The revision of the most advanced offer.
+    latest: i64,
+}
+
+impl Dates {
+    /// `offers` are in ascending order, and `best` is the most advanced one of its history.
+    pub fn new<'a, S: Source>(
+        history: &mut History<'a, S>,
+        offers: &[Offer<'a>],
+        best: State<'a>,
+    ) -> Read<Self, S> {
+        // A member that applied an entry twice dates it by the first time.
+        let mut members = BTreeMap::new();
+        for offer in offers.iter().rev() {
+            let Some(identity) = offer.state.generation.identity() else { continue };
+            if !members.contains_key(&identity.member) && history.precedes(offer.state, best)? {
+                members.insert(identity.member, offer.state.mark);
+            }
+        }
+        let mut objections = Vec::new();
+        for offer in offers {
+            let generation = offer.state.generation;
+            let Some((identity, next)) = generation.identity().zip(offer.next) else { continue };
+            let Some(&mark) = members.get(&identity.member) else { continue };
+            let first = next.id.index.max(mark.id.index.next());
+            let last = generation.last().id.index.min(best.mark.id.index);
+            if first > last || !history.precedes(State { generation, mark: next }, best)? {
+                continue;
+            }
+            let mut difference_ms = 0;
+            for index in [first, last] {
+                let late = history.objects.mark_at(generation.all(), index)?.unwrap_or(next);
+                let early = history.objects.mark_at(best.generation.all(), index)?;
+                let difference = late.unix_ms.saturating_sub(early.unwrap_or(best.mark).unix_ms);
+                difference_ms = difference.max(difference_ms);
+            }
+            let (member, entries) = (identity.member, first..=last);
+            objections.push(Objection { member, entries, mark, difference_ms });
+        }
+        objections.sort_by_key(|it| *it.entries.start());
+        Ok(Self { objections, latest: best.mark.revision })
+    }
+
+    /// Returns the last index to apply, if the store's voters leave out an entry.
+    pub fn limit(&self, store: &Store) -> Option<Index> {
+        let voters = store.configuration();
+        let objects = |member, index| {
+            self.objections.iter().any(|it| it.member == member && it.entries.contains(&index))
+        };
+        let mut firsts = self.objections.iter().map(|it| *it.entries.start());
+        let first = firsts.find(|index| voters.is_quorum(|member| objects(member, *index)))?;
+        (!voters.voters.is_empty()).then(|| Index(first.0 - 1))
+    }
+
+    /// Returns the states that the objecting members had at the requested time.
+    pub fn marks(&self) -> impl Iterator<Item = Mark> {
+        self.objections.iter().map(|it| it.mark)
+    }
+
+    pub fn disagreement(&self, restored: Mark) -> Option<Disagreement> {
+        let objection = self.objections.iter().find(|it| it.difference_ms > TOLERANCE_MS)?;
+        Some(Disagreement {
+            revisions: (objection.mark.revision, self.latest),
+            restored: restored.revision,
+            difference_ms: objection.difference_ms,
+        })
+    }
+}

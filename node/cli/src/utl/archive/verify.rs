@@ -1,0 +1,91 @@
+//! `archive verify`: checks every object, and reports the gaps and the age of the archive.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use quorate_client::failure::Failure;
+use quorate_common::{clock, go, to_stderr};
+use quorate_core::archive::{Catalog, Defect, Flaw, Generation, Reports, Restorer, Source};
+
+use super::list::print_gap;
+use super::print_line;
+use super::reader::Reader;
+use crate::utl::failed;
+
+pub fn verify(mut reader: Reader, replays: bool, max_age: Option<Duration>) -> Result<(), Failure> {
+    let catalog = reader.catalog()?;
+    // The age is that of the listing, however long the other checks take.
+    let reports = Reports::read(&catalog, &mut reader);
+    let age = reports.age(&catalog, clock::now().unsigned_abs());
+    for name in &reports.unreadable {
+        to_stderr!("Warning: cannot read the member's report {name}");
+    }
+    let (objects, defects) = check_objects(&mut reader, &catalog, replays)?;
+    let (generations, gaps) = (catalog.generations(), catalog.entry_gaps());
+    defects.iter().try_for_each(print_line)?;
+    gaps.iter().try_for_each(print_gap)?;
+    if let Some(age) = age {
+        let age = go::duration(Duration::from_secs(age.as_secs()));
+        print_line(format!("Age: {age} since the archive was last known to be current"))?;
+    }
+    if !defects.is_empty() {
+        return Err(failed(format!("missing or corrupted objects: {}", defects.len())));
+    }
+    if generations.iter().all(|generation| generation.range().is_none()) {
+        return Err(failed("nothing can be restored, because no base snapshot is complete"));
+    }
+    if replays && !gaps.is_empty() {
+        return Err(failed(format!("gaps in the archive: {}", gaps.len())));
+    }
+    check_age(age, max_age)?;
+    let generations = generations.len();
+    print_line(format!("The archive is intact (generations: {generations}, objects: {objects})"))
+}
+
+/// Returns the number of objects that still exist, and the defects.
+fn check_objects(
+    reader: &mut Reader,
+    catalog: &Catalog,
+    replays: bool,
+) -> Result<(usize, Vec<Defect>), Failure> {
+    let generations = catalog.generations();
+    let listed = generations.iter().flat_map(Generation::objects).map(|object| &object.listed);
+    let (listed, mut defects) = (Vec::from_iter(listed), Vec::new());
+    reader.will_replay(&listed);
+    for generation in generations {
+        for object in generation.objects() {
+            if let Some(content) = reader.read(&object.listed).map_err(failed)? {
+                defects.extend(object.verify(&content).err());
+            } else {
+                let (generation, object) = (generation.id(), object.listed.name.clone());
+                defects.push(Defect { generation, object, flaw: Flaw::Missing });
+            }
+        }
+    }
+    if replays {
+        defects.extend(Restorer::new(catalog.clone(), reader).replay_all().map_err(failed)?);
+        let mut seen = HashSet::new();
+        defects.retain(|defect| seen.insert(defect.object.clone()));
+    }
+    let missing = defects.iter().filter(|defect| defect.flaw == Flaw::Missing).count();
+    // An object that has also left the listing has expired meanwhile.
+    if missing > 0 {
+        let names: HashSet<_> = reader.list()?.into_iter().map(|object| object.name).collect();
+        defects.retain(|defect| defect.flaw != Flaw::Missing || names.contains(&defect.object));
+    }
+    let unlisted = generations.iter().filter_map(Generation::defect).cloned();
+    Ok((listed.len() - missing, unlisted.chain(defects).collect()))
+}
+
+fn check_age(age: Option<Duration>, max_age: Option<Duration>) -> Result<(), Failure> {
+    let unknown = "the archive's age is unknown: its times are in the future; check the clocks";
+    match (age, max_age) {
+        (Some(age), Some(max_age)) if age > max_age => Err(failed(format!(
+            "the archive is stale: it is older than {}; check the members' logs and clocks",
+            go::duration(max_age)
+        ))),
+        (Some(_), _) => Ok(()),
+        (None, Some(_)) => Err(failed(unknown)),
+        (None, None) => print_line(format!("Warning: {unknown}")),
+    }
+}
