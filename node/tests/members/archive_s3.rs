@@ -38,9 +38,8 @@ fn unserved() -> (TcpListener, Archive) {
 
 #[test]
 fn invalid_settings_fail_at_startup_without_showing_secrets() {
-    let (listener, archive) = unserved();
+    let (_listener, archive) = unserved();
     let member = archive.configure(Server::single());
-    let endpoint = format!("AWS_ENDPOINT_URL=http://a:{SECRET}@{}", listener.local_addr().unwrap());
     for (setting, reason) in [
         ("--backup-url=s3://", "expected s3://bucket/prefix"),
         ("--backup-url=s3://id:hunter2/x@bucket", "AWS_SECRET_ACCESS_KEY"),
@@ -54,19 +53,26 @@ fn invalid_settings_fail_at_startup_without_showing_secrets() {
         ("--backup-url= /backups", "expected a directory"),
         ("--backup-max-lag=0s", "at least 10ms"),
         ("--backup-retention=0s", "at least 1s"),
-        (&endpoint, "AWS_ENDPOINT_URL must be"),
-        ("AWS_SESSION_TOKEN=hunter2\nx", "AWS_SESSION_TOKEN contains"),
-        ("AWS_CA_BUNDLE=missing.crt", "AWS_CA_BUNDLE: "),
     ] {
         let mut command = archive.command(&member);
-        match setting.starts_with("--") {
-            true => command.arg(setting),
-            false => command.envs(setting.split_once('=')),
-        };
+        command.arg(setting);
         let (code, output) = run_to_exit(command);
         assert_contains(&output, reason);
         assert!(code == Some(1) && !output.contains(SECRET) && !member.data.exists(), "{output}");
     }
+}
+
+#[test]
+fn an_unusable_variable_fails_the_tools_and_shows_as_lag_in_a_member() {
+    let (listener, _) = unserved();
+    let archive = archive_at(format!("http://a:{SECRET}@{}", listener.local_addr().unwrap()));
+    let member = archive.run_member(&[]);
+    ctl(&member, "put a 1");
+    wait_for_log(&member, "AWS_ENDPOINT_URL must be");
+    assert!(metric(&member, "unarchived_age_seconds") > 0.0);
+    let error = archive.utl(128, "list");
+    assert_contains(&error, "AWS_ENDPOINT_URL must be");
+    assert!(!(error + &member.log()).contains(SECRET));
 }
 
 #[test]

@@ -4,6 +4,8 @@ mod connection;
 mod directory;
 mod error;
 mod s3;
+#[cfg(test)]
+mod tests;
 mod transport;
 mod variables;
 
