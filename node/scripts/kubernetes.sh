@@ -285,6 +285,12 @@ has_archived() {
 revision() { ctl 1 get / --write-out json | jq -e .header.revision; }
 lacks_namespace() { api GET /api/v1/namespaces | jq -e --arg name "$1" 'all(.items[]; .metadata.name != $name)'; }
 
+# Prints what a revert must preserve of ConfigMap $1, from the cache that the API server's watch fills.
+cached_configmap() { api GET "$NAMESPACE/configmaps/$1?resourceVersion=0" | jq -ce '[.metadata.uid, .data]'; }
+lacks_configmap() {
+  api GET "$NAMESPACE/configmaps?resourceVersion=0" | jq -e --arg name "$1" 'all(.items[]; .metadata.name != $name)'
+}
+
 # Prints the identity of namespace $1 and of its Pods and Services, and whether they are being deleted.
 namespace_objects() {
   local path
@@ -370,6 +376,26 @@ retry add_member 2 1
 rm -rf "$DIR/m1"
 JOINED[1]=$(initial_cluster 3)
 run_member 1
+check
+
+step "delete a ConfigMap, compact, and revert the delete from the archive"
+retry api PATCH "$NAMESPACE/configmaps/settings?fieldManager=test" \
+  '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}, "data": {"value": "needed"}}'
+retry cached_configmap settings
+objects=$(<"$DIR/output")
+retry revision
+revert=(ctl 1 revert --prefix /registry/configmaps/default/settings --rev "$(<"$DIR/output")")
+retry api DELETE "$NAMESPACE/configmaps/settings"
+retry lacks_configmap settings
+retry revision
+revert+=(--through "$(<"$DIR/output")" --yes)
+await_writes
+retry revision
+retry ctl 1 compaction "$(<"$DIR/output")"
+[[ $("${revert[@]}" 2>&1) == *"has been compacted"* ]] || fail "the delete is not compacted"
+"${revert[@]}" --archive "$DIR/archive" >>"$DIR/restore.log" 2>&1 || fail "cannot revert from the archive"
+retry cached_configmap settings
+[[ $(<"$DIR/output") == "$objects" ]] || fail "the reverted ConfigMap differs: $(<"$DIR/output")"
 check
 
 step "delete a namespace, destroy all data directories, and restore the revision before the delete"

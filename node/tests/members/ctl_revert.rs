@@ -9,7 +9,7 @@ use quorate_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use crate::common::etcd::Release;
 use crate::common::{Server, quorate, run_to_exit};
 
-fn command(server: &Server, line: &str) -> Command {
+pub fn command(server: &Server, line: &str) -> Command {
     let mut command = quorate();
     command.args(["ctl", "--command-timeout=30s", "--dial-timeout=30s"]);
     command.args(["--endpoints", &server.client_url]).args(line.split(' '));

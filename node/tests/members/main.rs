@@ -66,6 +66,7 @@ mod ctl_completion;
 mod ctl_locks;
 mod ctl_mirror;
 mod ctl_revert;
+mod ctl_revert_archive;
 mod ctl_sessions;
 mod ctl_usage;
 mod ctl_users;

@@ -8,7 +8,7 @@ use prost::Message;
 use quorate_client::client::{self, Client};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::watchers::Watchers;
-use quorate_core::api::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use quorate_core::api::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::mvccpb::event::EventType;
 use tokio::time::timeout;
@@ -21,6 +21,30 @@ const FIRST_PAGE_KEYS: usize = 32;
 const MAX_PAGE_KEYS: usize = 1000;
 /// The silence after which a watcher requests a progress notification.
 const PROGRESS_DELAY: Duration = Duration::from_millis(500);
+
+/// A prefix at N, at M and now.
+pub struct History<'a> {
+    pub before: Cursor<'a>,
+    pub after: Cursor<'a>,
+    pub now: Cursor<'a>,
+    /// Keys that changed after M. Includes those that were created and deleted again, which look
+    /// unchanged in a range.
+    pub changed: HashSet<Bytes>,
+}
+
+impl<'a> History<'a> {
+    pub async fn of_cluster(
+        client: &'a Client,
+        prefix: &[u8],
+        [target, through, latest]: [i64; 3],
+    ) -> Result<Self, Failure> {
+        let [before, after, now] =
+            [target, through, latest].map(|at| Cursor::new(client, prefix, at));
+        let mut deletes = Deletes::after(client, prefix, through);
+        deletes.catch_up(latest).await?;
+        Ok(Self { before, after, now, changed: deletes.keys })
+    }
+}
 
 /// The key-values of a prefix at one revision, read forward in pages.
 pub struct Cursor<'a> {
@@ -35,6 +59,11 @@ impl<'a> Cursor<'a> {
         let (range_end, limit) = (kv::prefix(prefix).1, FIRST_PAGE_KEYS as i64);
         let request = RangeRequest { range_end, revision, limit, ..RangeRequest::default() };
         Self { client, request, page: VecDeque::new(), has_more: true }
+    }
+
+    /// Returns a cursor over sorted key-values, which makes no request.
+    pub fn loaded(client: &'a Client, kvs: Vec<KeyValue>) -> Self {
+        Self { client, request: RangeRequest::default(), page: kvs.into(), has_more: false }
     }
 
     /// Advances to the first key at or after `key`, and returns it.
@@ -57,57 +86,91 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Returns the keys with `prefix` that were deleted after revision `after`, at least up to `last`.
+/// Collects the keys with a prefix that are deleted after a revision.
 ///
-/// Every revision has an event, so a watcher of all keys knows when it has reached `last`. A user
+/// Every revision has an event, so a watcher of all keys knows when it has caught up. A user
 /// who may read only the prefix, or a proxy's namespace, relies on progress notifications. An old
 /// etcd can send those early, so a watcher of all keys waits longer before it requests one.
-pub async fn deleted_keys(
-    client: &Client,
-    prefix: &[u8],
-    after: i64,
-    last: i64,
-) -> Result<HashSet<Bytes>, Failure> {
-    let open = |prefix| {
-        let ((key, range_end), start_revision) = (kv::prefix(prefix), after + 1);
-        let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
-        Watchers::lasting(client.clone(), request)
-    };
-    let (mut watcher, mut sees_all) = (open(b""), true);
-    let (mut deleted, mut seen) = (HashSet::new(), after);
-    while seen < last {
-        let next = async {
-            // Doubles, because a timeout also interrupts a slow login.
-            let mut delay = if sees_all { 5 * PROGRESS_DELAY } else { PROGRESS_DELAY };
-            loop {
-                match timeout(delay, watcher.next()).await {
-                    Ok(update) => return update,
-                    Err(_) => watcher.ask_progress(),
+pub struct Deletes<'a> {
+    pub keys: HashSet<Bytes>,
+    client: &'a Client,
+    prefix: &'a [u8],
+    watcher: Watchers,
+    sees_all: bool,
+    seen: i64,
+}
+
+impl<'a> Deletes<'a> {
+    pub fn after(client: &'a Client, prefix: &'a [u8], revision: i64) -> Self {
+        let watcher = watch_after(client, b"", revision);
+        Self { keys: HashSet::new(), client, prefix, watcher, sees_all: true, seen: revision }
+    }
+
+    /// Collects at least up to revision `last`.
+    pub async fn catch_up(&mut self, last: i64) -> Result<(), Failure> {
+        while self.seen < last {
+            let next = async {
+                // Doubles, because a timeout also interrupts a slow login.
+                let mut delay = if self.sees_all { 5 * PROGRESS_DELAY } else { PROGRESS_DELAY };
+                loop {
+                    match timeout(delay, self.watcher.next()).await {
+                        Ok(update) => return update,
+                        Err(_) => self.watcher.ask_progress(),
+                    }
+                    delay = delay.saturating_mul(2);
                 }
-                delay = delay.saturating_mul(2);
-            }
-        };
-        let response = client.in_time(next).await.map_err(|mut failure| {
-            failure.text += " while watching for later deletes; raise --command-timeout, or connect \
-                             to a member instead of a proxy";
-            failure
-        })?.answer;
+            };
+            let update = self.client.in_time(next).await.map_err(|mut failure| {
+                failure.text += " while watching for later deletes; raise --command-timeout, or \
+                                 connect to a member instead of a proxy";
+                failure
+            })?;
+            self.record(&update.answer)?;
+        }
+        Ok(())
+    }
+
+    /// Collects until it is canceled or fails.
+    pub async fn follow(&mut self) -> Result<(), Failure> {
+        loop {
+            let update = self.watcher.next().await;
+            self.record(&update.answer)?;
+        }
+    }
+
+    fn record(&mut self, response: &WatchResponse) -> Result<(), Failure> {
         if response.canceled {
-            let reason = watch::reason(&response);
-            if !(sees_all && reason.contains("permission denied")) {
+            let reason = watch::reason(response);
+            if !(self.sees_all && reason.contains("permission denied")) {
                 return Err(Failure::new(Exit::Error, reason));
             }
-            (watcher, sees_all) = (open(prefix), false);
+            self.watcher = watch_after(self.client, self.prefix, self.seen);
+            self.sees_all = false;
         } else if response.events.is_empty() {
-            seen = client::revision(response.header);
+            self.seen = client::revision(response.header);
         }
         for event in &response.events {
             let Some(kv) = &event.kv else { continue };
-            seen = kv.mod_revision;
-            if event.r#type() == EventType::Delete && kv.key.starts_with(prefix) {
-                deleted.insert(Bytes::copy_from_slice(&kv.key));
+            self.seen = kv.mod_revision;
+            if event.r#type() == EventType::Delete && kv.key.starts_with(self.prefix) {
+                self.keys.insert(Bytes::copy_from_slice(&kv.key));
             }
         }
+        Ok(())
     }
-    Ok(deleted)
+}
+
+fn watch_after(client: &Client, prefix: &[u8], revision: i64) -> Watchers {
+    let ((key, range_end), start_revision) = (kv::prefix(prefix), revision + 1);
+    let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+    Watchers::lasting(client.clone(), request)
+}
+
+/// Reads within `prefix`, because the user may have no other permission.
+pub async fn latest_revision(client: &Client, prefix: &[u8]) -> Result<i64, Failure> {
+    Ok(client::revision(super::get(client, kv::prefix(prefix).0).await?.header))
+}
+
+pub fn is_compacted(failure: &Failure) -> bool {
+    failure.text.contains("has been compacted")
 }

@@ -3,13 +3,15 @@
 //! It compares the prefix at N, at M and now. Each write is guarded by the key's state at M, so it
 //! never overwrites a later value, and both a transaction and the whole command can be repeated.
 
+mod archive;
 mod history;
+mod proof;
 
 use std::collections::HashMap;
 use std::io::Write;
 
 use bytes::Bytes;
-use quorate_client::client::{self, Client, RetryPolicy};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -22,7 +24,8 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::KeyValue;
 
-use self::history::{Cursor, deleted_keys};
+use self::archive::Query;
+use self::history::{History, is_compacted, latest_revision};
 use super::flags::{Flag, Flags, Kind};
 use super::kv;
 use super::mirror::{MAX_BATCH_BYTES, MAX_BATCH_PUTS};
@@ -31,10 +34,12 @@ use super::settings::Settings;
 use crate::output::Format;
 
 /// The flags of `revert`.
-pub static FLAGS: [Flag; 4] = [
+pub static FLAGS: [Flag; 6] = [
     Flag::new("prefix", Kind::Bytes, "", "revert the keys with this prefix; '' means all keys"),
     Flag::new("rev", Kind::Int, "0", "revision to return to: the last one before the accident"),
     Flag::new("through", Kind::Int, "0", "last revision to undo; a preview defaults to the latest"),
+    Flag::new("archive", Kind::Text, "", "read compacted revisions from this --backup-url"),
+    Flag::new("generation", Kind::Text, "", "use only this generation of a forked --archive"),
     Flag::switch("yes", "write the changes instead of previewing them; requires --through"),
 ];
 
@@ -42,7 +47,7 @@ pub static FLAGS: [Flag; 4] = [
 const TOO_LARGE: [&str; 3] = ["too many operations", "request is too large", "larger than max"];
 const LEASE_EXPIRED: &str = "its lease has expired or was revoked";
 
-/// `revert --prefix P --rev N [--through M [--yes]]`
+/// `revert --prefix P --rev N [--archive URL] [--through M [--yes]]`
 pub async fn revert(
     flags: &Flags,
     args: &[Vec<u8>],
@@ -61,17 +66,31 @@ pub async fn revert(
     if through.is_some_and(|through| through < target) {
         return invalid("--through must not be less than --rev");
     }
+    let generation = flags.is_given("generation").then(|| flags.text("generation").parse());
+    let Ok(generation) = generation.transpose() else {
+        return invalid("--generation must be an ID from `quorate utl archive list`");
+    };
+    if generation.is_some() && !flags.is_given("archive") {
+        return invalid("--generation requires --archive");
+    }
     if settings.format != Format::Simple {
         return Err(Failure::new(Exit::Feature, "revert supports only the simple output format"));
     }
     let client = &Client::new(settings)?;
-    let latest = client::revision(get(client, kv::prefix(prefix).0).await?.header);
+    let latest = latest_revision(client, prefix).await?;
     let through = through.unwrap_or(latest);
     if target.max(through) > latest {
         return invalid(&format!("--rev and --through must not exceed the revision, {latest}"));
     }
     let mut revert = Revert { client, printer, through, writes, counts: Counts::default() };
-    let result = revert.run(prefix, target, latest).await;
+    let history = if flags.is_given("archive") {
+        let (url, prefix) = (flags.text("archive").to_owned(), prefix.to_vec());
+        Query { url, generation, prefix, target, through }.history(client).await?
+    } else {
+        let history = History::of_cluster(client, prefix, [target, through, latest]).await;
+        history.map_err(|failure| revert.explain(failure))?
+    };
+    let result = revert.run(prefix, history).await;
     result.map_err(|failure| revert.explain(failure))?;
     let Counts { restored, deleted, already, skipped } = revert.counts;
     let others = format!("{already} already reverted, {skipped} skipped");
@@ -145,11 +164,8 @@ struct Revert<'a, W> {
 }
 
 impl<W: Write> Revert<'_, W> {
-    async fn run(&mut self, prefix: &[u8], target: i64, latest: i64) -> Result<(), Failure> {
-        let [mut before, mut after, mut now] =
-            [target, self.through, latest].map(|at| Cursor::new(self.client, prefix, at));
-        // A key that was created and deleted again after M looks unchanged in a range.
-        let deleted = deleted_keys(self.client, prefix, self.through, latest).await?;
+    async fn run(&mut self, prefix: &[u8], history: History<'_>) -> Result<(), Failure> {
+        let History { mut before, mut after, mut now, changed } = history;
         let (mut batch, mut batch_bytes, mut leases) = (Vec::new(), 0, HashMap::new());
         let mut from = kv::prefix(prefix).0;
         loop {
@@ -164,7 +180,7 @@ impl<W: Write> Revert<'_, W> {
             let current = now.take(&key).await?;
             let guard = accident.as_ref().map_or(0, |kv| kv.mod_revision);
             let undo = Undo { key: Bytes::copy_from_slice(&key), wanted, guard };
-            if current != accident || deleted.contains(&key) {
+            if current != accident || changed.contains(&key) {
                 self.report_changed(&undo, current.as_ref())?;
             } else if self.has_lost_lease(&undo, &mut leases).await? {
                 self.report_skipped(&undo, LEASE_EXPIRED)?;
@@ -186,8 +202,9 @@ impl<W: Write> Revert<'_, W> {
         if failure.text.is_empty() {
             return failure;
         }
-        if failure.text.contains("has been compacted") {
-            failure.text += "; `quorate utl archive export` can restore it from an archive";
+        if is_compacted(&failure) {
+            failure.text += "; `quorate utl archive export` can restore it from an archive, or \
+                             add --archive with the members' --backup-url to revert in place";
         } else if failure.text.contains("space exceeded") {
             failure.text += "; raise the quota, or compact no further than --rev, then disarm the \
                              alarm and repeat the same command";
