@@ -17,7 +17,7 @@ fn assert_fails_cleanly(line: &str, call: &str, only: Option<&Path>) {
             (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         let mut strace = Command::new("strace");
         strace.args([
-            "-fqq",
+            "-fqqy",
             "--seccomp-bpf",
             "-o",
             path_str(trace.path()),
@@ -39,7 +39,14 @@ fn assert_fails_cleanly(line: &str, call: &str, only: Option<&Path>) {
     // strace counts calls per thread, and each line of the trace starts with the thread's ID.
     let calls = trace.lines().filter(|line| line.contains(&format!("{call}(")));
     let threads: Vec<_> = calls.map(|line| line.split(' ').next()).collect();
-    let count = threads.iter().filter(|thread| Some(*thread) == threads.last()).count();
+    let mut count = threads.iter().filter(|thread| Some(*thread) == threads.last()).count();
+    if call == "fsync" && line.contains("snapshot save") {
+        // The last call syncs the directory. Its failure must not discard a complete backup.
+        assert!(!trace.rsplit("fsync(").next().unwrap().contains("/out"), "{trace}");
+        let (code, output, left, _) = run(Some(count));
+        assert!(code == Some(0) && left == 1 && output.contains("run `sync`"), "{output}");
+        count -= 1;
+    }
     for from in [count.div_ceil(2), count] {
         let (code, output, left, _) = run(Some(from));
         let what = format!("{line}: {call} {from} of {count}: {code:?}: {output}");
