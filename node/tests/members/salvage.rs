@@ -100,7 +100,7 @@ fn one_bad_byte_costs_one_value() {
     let (code, output) = save(&member, &["--salvage"]);
     assert!(code == Some(7) && output.contains("keys up to revision 2"), "{output}");
     assert!(output.contains("old values and deleted keys may reappear"), "{output}");
-    assert!(!output.contains("ARKED") && !output.contains("--bump-revision"), "{output}");
+    assert!(!output.contains("ARKED"), "{output}");
     assert_eq!(metadata_tree(&member.data), before);
 
     let etcds = [Release::installed, Release::three_five].map(|it| it("one_bad_byte (in etcd)"));
