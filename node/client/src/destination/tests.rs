@@ -88,7 +88,7 @@ async fn a_dropped_upload_resets_its_connection() {
         let bucket = bucket(&listener.local_addr().unwrap().to_string(), KEYS);
         let upload = tokio::spawn(async move { bucket.put("x", vec![0; size].into()).await });
         let stream = listener.accept().await.unwrap().0;
-        stream.readable().await.unwrap();
+        stream.peek(&mut [0]).await.unwrap();
         upload.abort();
         let failed = stream.ready(tokio::io::Interest::ERROR);
         tokio::time::timeout(Duration::from_secs(20), failed).await.unwrap().unwrap();
