@@ -1,7 +1,9 @@
 //! Continuous backup: the format, and what the simulator's one cluster cannot show.
 
 mod archiver;
+mod clocks;
 mod format;
+mod history;
 mod restore;
 
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@ use quorate_core::types::ClusterId;
 use quorate_core::wal::Identity;
 use quorate_testkit::backup::{full_backup, restore};
 use quorate_testkit::store::auth::add_user;
+use quorate_testkit::store::harness::configuration;
 
 use super::{Bucket, IDENTITY, Member, config, tiny_objects};
 
@@ -94,7 +95,7 @@ fn a_lost_object_is_an_error_that_names_a_revision_within_reach() {
     let mut member = Member::new(intact, config());
     member.write(intact, "a");
     // The gap keeps the first generation from replacing the second one's base.
-    member.apply(intact, [add_user("alice")]);
+    member.apply(intact, [configuration(&[7])]);
     member.restart(intact, tiny_objects()).write(intact, "bcd");
     let objects = intact.list(&intact.catalog().generations()[1].id().to_string());
     assert_eq!(objects.len(), 6, "three parts and three segments");
