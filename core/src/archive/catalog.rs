@@ -159,7 +159,7 @@ impl Generation {
         &self.objects[object.position + 1..]
     }
 
-    /// Returns the index before its first listed entry. Every generation of a catalog has an object.
+    /// Returns the index before its first listed entry. A catalog has no empty generation.
     pub(super) fn start(&self) -> Index {
         self.objects[0].start()
     }

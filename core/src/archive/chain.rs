@@ -4,7 +4,7 @@
 //! generation to a chain. A gap or a fork starts another chain. A lost object does not, because
 //! one process wrote the objects on both sides of it.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::slice;
@@ -17,6 +17,8 @@ use crate::types::{ClusterId, Index, NodeId};
 
 /// The number of states of each chain to try, if lost objects prevent a comparison.
 const MAX_PROBES: usize = 8;
+/// The number of overlapping chains that a generation is compared with. Repeated wipes leave many.
+const MAX_CANDIDATES: usize = 32;
 
 #[derive(Debug)]
 pub(super) struct Chain<'a> {
@@ -43,11 +45,10 @@ pub(super) fn chains<'a, S: Source>(
 ) -> Read<Vec<Chain<'a>>, S> {
     let mut sorted = Vec::from_iter(generations);
     sorted.sort_by_key(|generation| generation.start());
-    let (mut chains, mut overlapping) = (Vec::<Chain<'a>>::new(), Vec::<usize>::new());
+    let (mut chains, mut ends) = (Vec::<Chain<'a>>::new(), BTreeSet::<(Index, usize)>::new());
     for generation in sorted {
         let (mut new, mut same) = (Chain::of(generation), None);
-        overlapping.retain(|it| chains[*it].last().id.index >= new.start());
-        for &position in &overlapping {
+        for &(_, position) in ends.range((new.start(), 0)..).rev().take(MAX_CANDIDATES) {
             let chain = &mut chains[position];
             if chain.cluster.zip(new.cluster).is_some_and(|(one, other)| one != other) {
                 continue;
@@ -67,9 +68,11 @@ pub(super) fn chains<'a, S: Source>(
             }
         }
         if let Some(position) = same {
+            ends.remove(&(chains[position].last().id.index, position));
             chains[position].add(generation);
+            ends.insert((chains[position].last().id.index, position));
         } else {
-            overlapping.push(chains.len());
+            ends.insert((new.last().id.index, chains.len()));
             chains.push(new);
         }
     }

@@ -1,7 +1,7 @@
 //! Decides how long a restore retries a request after transient errors.
 //!
 //! A restore cannot resume, so it waits out an outage. If only one object keeps failing, it uses
-//! another copy. From then on it retries other objects briefly, as long as the destination responds.
+//! another copy. From then on it retries other objects briefly, while the destination responds.
 
 use core::time::Duration;
 

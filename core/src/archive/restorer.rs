@@ -89,9 +89,9 @@ impl<'a, S: Source> Restorer<'a, S> {
 
     /// Returns the generations that no state of the last `window` needs, by both clocks.
     ///
-    /// Each has had no upload in the window. If it can restore anything, another generation continues
-    /// its history, from a base that is intact and has been complete throughout. This spares the
-    /// running generation of an idle member, and the last one of each fork.
+    /// Each has had no upload in the window. If it can restore anything, another generation
+    /// continues its history, from a base that is intact and has been complete throughout. This
+    /// spares the running generation of an idle member, and the last one of each fork.
     pub fn prunable(
         &mut self,
         window: Duration,

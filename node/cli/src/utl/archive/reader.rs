@@ -125,7 +125,7 @@ impl Reader {
         let listing = self.list()?;
         let newest = listing.iter().map(|object| object.modified).max();
         let mut catalog = Catalog::new(listing);
-        // A listing can miss a concurrent upload and still include the next, which looks like a loss.
+        // A listing can miss a concurrent upload but include the next, which looks like a loss.
         if catalog.generations().iter().any(|generation| generation.defect().is_some()) {
             let is_wanted = |it: &Listed| Some(it.modified) <= newest || Report::is_name(&it.name);
             catalog = Catalog::new(self.list()?.into_iter().filter(is_wanted));
