@@ -69,9 +69,10 @@ impl Liveness {
         let Some(follower) = cluster.hosts[laggard].view() else { return };
         // A snapshot that waits for the link to return keeps the leader from truncating its log.
         let sender = cluster.leader().and_then(|member| cluster.hosts[member].as_running());
+        let is_snapshot = |(work, _)| work == "outgoing snapshots";
         let needs_snapshot = leader.base.index > follower.last.index
             || (cluster.plan.settings.bulk_fragments
-                && sender.is_some_and(|it| it.snapshots.captures() > 0));
+                && sender.is_some_and(|it| it.consensus.in_flight().any(is_snapshot)));
         let stage = match stage {
             Stage::Partitioned if !needs_snapshot => Stage::Partitioned,
             Stage::Partitioned => {
