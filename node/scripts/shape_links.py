@@ -10,6 +10,7 @@ removes the shape. The response is the number of bytes carried to MEMBER under t
 """
 
 import asyncio
+import errno
 import fcntl
 import os
 import struct
@@ -78,7 +79,13 @@ async def main() -> None:
     shape: Shape | None = None
 
     def relay(sender: int) -> None:
-        packet = os.read(devices[sender], 1 << 16)
+        try:
+            packet = os.read(devices[sender], 1 << 16)
+        except OSError as error:
+            if error.errno != errno.EBADFD:
+                raise
+            # The benchmark is over, and the device has disappeared with its namespace.
+            raise SystemExit from error
         version, receiver = packet[0] >> 4, packet[19]
         if version != 4 or receiver not in devices:
             return
