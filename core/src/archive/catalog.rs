@@ -261,6 +261,10 @@ impl Catalog {
         (!self.generations.is_empty()).then_some(self)
     }
 
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&Generation) -> bool) {
+        self.generations.retain(is_kept);
+    }
+
     /// Returns the restorable states before and after each run of revisions that none can restore.
     #[must_use]
     pub fn gaps(&self) -> Vec<(Mark, Mark)> {

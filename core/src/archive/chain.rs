@@ -19,6 +19,8 @@ use crate::types::{ClusterId, Index, NodeId};
 const MAX_PROBES: usize = 8;
 /// The number of overlapping chains that a generation is compared with. Repeated wipes leave many.
 const MAX_CANDIDATES: usize = 32;
+/// If an object's two times differ by more, it may have been copied, in any order.
+const MAX_SKEW_MS: u64 = 10 * 60 * 1000;
 
 #[derive(Debug)]
 pub(super) struct Chain<'a> {
@@ -26,8 +28,8 @@ pub(super) struct Chain<'a> {
     pub generations: Vec<&'a Generation>,
     /// The position of the chain that this one branches from.
     pub parent: Option<usize>,
-    /// The time of each member's last state, by its own clock.
-    pub written: BTreeMap<NodeId, u64>,
+    /// The time of each member's last state, by its own clock and by the destination's.
+    pub written: BTreeMap<NodeId, (u64, u64)>,
     /// The states that the names show.
     pub named: BTreeMap<Index, Mark>,
     cluster: Option<ClusterId>,
@@ -97,8 +99,9 @@ impl<'a> Chain<'a> {
         self.generations.push(generation);
         if let Some(identity) = generation.identity() {
             self.cluster = Some(identity.cluster);
-            let written = self.written.entry(identity.member).or_default();
-            *written = generation.last().unix_ms.max(*written);
+            let (applied, stored) = self.written.entry(identity.member).or_default();
+            *applied = generation.last().unix_ms.max(*applied);
+            *stored = generation.modified().unwrap_or_default().max(*stored);
         }
         for object in generation.objects() {
             let last = object.last_index();
@@ -120,6 +123,15 @@ impl<'a> Chain<'a> {
 
     pub fn last(&self) -> Mark {
         *self.named.last_key_value().expect("a chain has an object").1
+    }
+
+    /// Whether the member of `generation` had written its part of this chain before `mark`. The
+    /// destination's clock can refute that, because the member's may have been set back.
+    pub fn was_written_before(&self, generation: &Generation, mark: Mark) -> bool {
+        let Some(identity) = generation.identity() else { return true };
+        let Some(&(applied, stored)) = self.written.get(&identity.member) else { return false };
+        let began = generation.all()[0].listed.modified;
+        applied < mark.unix_ms && (stored < began || stored.abs_diff(applied) > MAX_SKEW_MS)
     }
 
     /// Returns a segment that has the entry at `index`, and is not known to be unusable.

@@ -32,6 +32,8 @@ struct Objection {
 pub(super) struct Dates {
     /// In the order of their first entries.
     objections: Vec<Objection>,
+    /// Those of members that began a generation after the time. They can only cause a warning.
+    late: Vec<Objection>,
     /// The revision of the most advanced offer.
     latest: i64,
 }
@@ -42,6 +44,7 @@ impl Dates {
         history: &mut History<'a, S>,
         offers: &[Offer<'a>],
         best: State<'a>,
+        unix_ms: u64,
     ) -> Read<Self, S> {
         // A member that applied an entry twice dates it by the first time.
         let mut members = BTreeMap::new();
@@ -51,12 +54,14 @@ impl Dates {
                 members.insert(identity.member, offer.state.mark);
             }
         }
-        let mut objections = Vec::new();
-        for offer in offers {
-            let generation = offer.state.generation;
-            let Some((identity, next)) = generation.identity().zip(offer.next) else { continue };
+        let (mut objections, mut late) = (Vec::new(), Vec::new());
+        let running = offers.iter().filter_map(|it| Some((it.state.generation, it.next?, false)));
+        let later = history.generations.iter().filter(|it| it.first().unix_ms > unix_ms);
+        for (generation, next, is_late) in running.chain(later.map(|it| (it, it.first(), true))) {
+            let Some(identity) = generation.identity() else { continue };
             let Some(&mark) = members.get(&identity.member) else { continue };
-            let first = next.id.index.max(mark.id.index.next());
+            // A base does not date its own entry.
+            let first = next.id.index.max(mark.id.index.max(generation.start()).next());
             let last = generation.last().id.index.min(best.mark.id.index);
             if first > last || !history.precedes(State { generation, mark: next }, best)? {
                 continue;
@@ -69,10 +74,11 @@ impl Dates {
                 difference_ms = difference.max(difference_ms);
             }
             let (member, entries) = (identity.member, first..=last);
-            objections.push(Objection { member, entries, mark, difference_ms });
+            let list = if is_late { &mut late } else { &mut objections };
+            list.push(Objection { member, entries, mark, difference_ms });
         }
         objections.sort_by_key(|it| *it.entries.start());
-        Ok(Self { objections, latest: best.mark.revision })
+        Ok(Self { objections, late, latest: best.mark.revision })
     }
 
     /// Returns the last index to apply, if the store's voters leave out an entry.
@@ -91,11 +97,16 @@ impl Dates {
         self.objections.iter().map(|it| it.mark)
     }
 
-    pub fn disagreement(&self, restored: Mark) -> Option<Disagreement> {
-        let objection = self.objections.iter().find(|it| it.difference_ms > TOLERANCE_MS)?;
+    pub fn disagreement(&self, restored: &Store) -> Option<Disagreement> {
+        // A minority that restarted later was just down. A majority cannot have been.
+        let all = self.objections.iter().chain(&self.late);
+        let objects = |member| all.clone().any(|it| it.member == member);
+        let late = if restored.configuration().is_quorum(objects) { &self.late[..] } else { &[] };
+        let objection =
+            self.objections.iter().chain(late).find(|it| it.difference_ms > TOLERANCE_MS)?;
         Some(Disagreement {
             revisions: (objection.mark.revision, self.latest),
-            restored: restored.revision,
+            restored: restored.revision(),
             difference_ms: objection.difference_ms,
         })
     }

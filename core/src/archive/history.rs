@@ -99,9 +99,7 @@ impl<'a, S: Source> History<'a, S> {
         // After a wipe or a restore, the lower state is the newer one. So is that of a lagging
         // member, but that member has never been further.
         let is_newer = low.mark.unix_ms > high.generation.last().unix_ms;
-        let was_further = low.generation.identity().is_none_or(|identity| {
-            chain.written.get(&identity.member).is_some_and(|at| *at < low.mark.unix_ms)
-        });
+        let was_further = chain.was_written_before(low.generation, low.mark);
         if goes_backward(low.mark, first) || (is_newer && was_further) {
             return Ok(true);
         }

@@ -1,11 +1,12 @@
 //! The operations that read an archive's objects.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::catalog::{Catalog, Generation, has_elapsed};
 use super::format::{GenerationId, Mark};
-use super::history::History;
+use super::history::{History, State};
 use super::objects::{Cache, Objects, Source};
 use super::outcome::{Defect, RestoreError, Restored};
 use super::prune::prunable;
@@ -73,6 +74,21 @@ impl<'a, S: Source> Restorer<'a, S> {
     /// very many others is paired with only some of them.
     pub fn forks(&mut self) -> Result<Vec<(GenerationId, GenerationId)>, S::Error> {
         self.history()?.forks()
+    }
+
+    /// Returns the generations that lead to `id` or continue it, or `None` if it does not exist.
+    #[doc(hidden)]
+    pub fn history_of(mut self, id: GenerationId) -> Result<Option<Catalog>, S::Error> {
+        let (mut history, mut kept) = (self.history()?, BTreeSet::new());
+        let ends = history.generations.iter().map(State::last_of);
+        let Some(own) = ends.clone().find(|it| it.generation.id() == id) else { return Ok(None) };
+        for other in ends {
+            if history.precedes(own, other)? || history.precedes(other, own)? {
+                kept.insert(other.generation.id());
+            }
+        }
+        self.catalog.retain(|generation| kept.contains(&generation.id()));
+        Ok(Some(self.catalog))
     }
 
     /// Replays each generation on its own, and returns the objects at which that fails.

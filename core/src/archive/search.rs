@@ -166,7 +166,7 @@ impl<'a, S: Source> Search<'_, 'a, S> {
     fn restore(&mut self, best: Offer<'a>) -> Outcome<Found<'a>, S> {
         let (target, best) = (self.target, best.state);
         let dates = match target {
-            Target::Time(_) => Dates::new(self.history, &self.offers, best)?,
+            Target::Time(at) => Dates::new(self.history, &self.offers, best, at)?,
             Target::Latest | Target::Revision(_) => Dates::default(),
         };
         let is_target =
@@ -196,7 +196,7 @@ impl<'a, S: Source> Search<'_, 'a, S> {
                 }
                 warnings.push(Warning::AfterEnd(end.revision));
             }
-            let disagreement = dates.disagreement(replay.mark);
+            let disagreement = dates.disagreement(&replay.store);
             return Ok(Ok(Found { replay, goal, warnings, disagreement }));
         }
         Ok(Err(self.out_of_reach(reached, self.history.obstacle(best, reached))))

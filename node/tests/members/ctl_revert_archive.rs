@@ -79,7 +79,10 @@ fn the_archive_of_a_twin_is_rejected() {
 #[test]
 fn the_operator_chooses_the_generation_of_a_forked_archive() {
     let archive = Archive::local();
-    let member = member_after(&archive, "put q 1; put p/a 1; del p/a; compaction 4");
+    let mut member = member_after(&archive, "put q 1; put p/a 1; del p/a");
+    member.stop("TERM");
+    member.run();
+    ctl(&member, "put q 3; compaction 5");
     let id = archive.generations()[0]["id"].as_str().unwrap().to_owned();
     member_after(&archive, "put q 2; put p/a 2; del p/a");
     let apply = line(&archive, "--rev 3 --through 4 --yes");
@@ -133,4 +136,14 @@ fn the_user_must_be_able_to_read_all_keys() {
     assert_contains(&run_to_exit(command(&member, &apply)).1, "a user who can read them");
     ctl(&member, "role grant-permission r read  --prefix --user root:pw");
     assert_contains(&ctl(&member, &apply), "1 restored");
+}
+
+#[test]
+fn later_keys_are_compared_if_the_accident_left_none() {
+    let (own, other) = (Archive::local(), Archive::local());
+    member_after(&other, "put p/a 2; del p/a; compaction 3; put q 2");
+    let member = member_after(&own, "put p/a 1; del p/a; compaction 3; put q 1");
+    let flags = "--rev 2 --through 3 --yes";
+    assert_rejected(&member, &line(&other, flags), "not this cluster's history");
+    assert_contains(&ctl(&member, &line(&own, flags)), "1 restored");
 }

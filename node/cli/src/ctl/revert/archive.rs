@@ -68,10 +68,23 @@ impl Query {
     }
 
     async fn attempt<'a>(&self, client: &'a Client, oldest: i64) -> Result<History<'a>, Failure> {
-        let common = oldest.max(self.through);
+        let mut common = oldest.max(self.through);
         let mut checkpoints = vec![Checkpoint::read(client, oldest).await?];
         if oldest < common {
             checkpoints.push(Checkpoint::read(client, common).await?);
+        }
+        if checkpoints.iter().all(|checkpoint| checkpoint.is_empty) {
+            let latest =
+                Checkpoint::read(client, latest_revision(client, &self.prefix).await?).await?;
+            if latest.is_empty {
+                to_stderr!(
+                    "Warning: the cluster has no keys to compare; check that --archive is its \
+                     --backup-url"
+                );
+            } else {
+                common = latest.revision;
+                checkpoints.push(latest);
+            }
         }
         let mut deletes = Deletes::after(client, &self.prefix, common);
         deletes.catch_up(latest_revision(client, &self.prefix).await?).await?;
@@ -91,8 +104,9 @@ impl Query {
     }
 
     fn replay(&self, common: i64, checkpoints: &[Checkpoint]) -> Result<Archived, Failure> {
-        let mut reader = Reader::for_restore(&self.url, self.generation)?;
-        let mut restorer = Restorer::new(wait_for(&mut reader, common)?, &mut reader);
+        let mut reader = Reader::for_restore(&self.url, None)?;
+        let mut restorer =
+            Restorer::new(wait_for(&mut reader, self.generation, common)?, &mut reader);
         let mut walk = restorer.walk(self.target).map_err(failed)?;
         let mut archived = Archived::default();
         for revision in self.target..=common {
@@ -143,11 +157,20 @@ impl Query {
     }
 }
 
-/// Lists the archive until it reaches `revision`.
-fn wait_for(reader: &mut Reader, revision: i64) -> Result<Catalog, Failure> {
+/// Lists the archive, or the history of `generation`, until it reaches `revision`.
+fn wait_for(
+    reader: &mut Reader,
+    generation: Option<GenerationId>,
+    revision: i64,
+) -> Result<Catalog, Failure> {
     let mut since = None;
     loop {
-        let catalog = reader.catalog()?;
+        let mut catalog = reader.catalog()?;
+        if let Some(id) = generation {
+            let history = Restorer::new(catalog, reader).history_of(id).map_err(failed)?;
+            catalog =
+                history.ok_or_else(|| failed(format!("the archive has no generation {id}")))?;
+        }
         let generations = catalog.generations();
         let ends = generations.iter().filter_map(Generation::range);
         if ends.map(|(_, end)| end.revision).max() >= Some(revision) {
@@ -166,7 +189,7 @@ fn wait_for(reader: &mut Reader, revision: i64) -> Result<Catalog, Failure> {
             return Err(failed(format!(
                 "the archive has not reached revision {revision}, so it cannot be compared with \
                  the cluster. Nothing was changed; check that the members archive to this URL, \
-                 and repeat the same command"
+                 and that any --generation is theirs"
             )));
         }
     }

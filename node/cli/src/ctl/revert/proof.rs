@@ -6,7 +6,6 @@ use aws_lc_rs::digest::{Context, Digest, SHA256};
 use prost::Message;
 use quorate_client::client::Client;
 use quorate_client::failure::Failure;
-use quorate_common::to_stderr;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::api::mvccpb::KeyValue;
 
@@ -16,6 +15,7 @@ use crate::ctl::kv;
 /// The cluster's keys, values, leases and their revisions, as of `revision`.
 pub struct Checkpoint {
     pub revision: i64,
+    pub is_empty: bool,
     digest: Digest,
 }
 
@@ -23,17 +23,12 @@ impl Checkpoint {
     pub async fn read(client: &Client, revision: i64) -> Result<Self, Failure> {
         let (mut cursor, mut from) = (Cursor::new(client, b"", revision), kv::prefix(b"").0);
         let mut digest = Context::new(&SHA256);
-        if cursor.seek(&from).await?.is_none() {
-            to_stderr!(
-                "Warning: the cluster has no keys to compare at revision {revision}; check that \
-                 --archive is its --backup-url"
-            );
-        }
+        let is_empty = cursor.seek(&from).await?.is_none();
         while let Some(key) = cursor.seek(&from).await? {
             cursor.take(&key).await?.iter().for_each(|kv| add(&mut digest, kv));
             from = [&key, kv::ZERO].concat().into();
         }
-        Ok(Self { revision, digest: digest.finish() })
+        Ok(Self { revision, is_empty, digest: digest.finish() })
     }
 
     pub fn matches(&self, all: impl Iterator<Item = KeyValue>) -> bool {
