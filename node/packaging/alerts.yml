@@ -119,3 +119,32 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has not archived the writes of the last {{ $value | humanizeDuration }}. Its log has the cause."
+
+      - alert: QuorateBackupHistoryMissing
+        expr: quorate_backup_history_missing == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot find its earlier backups. Mount or restore the archive, or delete member/backup-missing in its data directory to accept the loss."
+
+      - alert: QuorateBackupSkippedRevisions
+        expr: increase(quorate_backup_skipped_revisions_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has not archived some revisions. Run quorate utl archive verify to see whether another member has."
+
+      - alert: QuorateBackupObjectsLost
+        expr: increase(quorate_backup_lost_generations_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has lost objects from its archive. Run quorate utl archive verify, and check the bucket's lifecycle rules."
+
+      - alert: QuorateBackupRetentionFailing
+        expr: increase(quorate_backup_retention_failures_total[10m]) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot check or remove its old backups, so the archive may grow. Its log has the cause."

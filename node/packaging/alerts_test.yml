@@ -171,3 +171,51 @@ tests:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: "a has not archived the writes of the last 9m 0s. Its log has the cause." }
       - { eval_time: 11m, alertname: QuorateBackupLagging }
+
+  - name: a missing archive is reported until it returns
+    interval: 1m
+    input_series:
+      - { series: 'quorate_backup_history_missing{instance="a"}', values: 0 1x5 0x9 }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: QuorateBackupHistoryMissing }
+      - eval_time: 3m
+        alertname: QuorateBackupHistoryMissing
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a }
+            exp_annotations: { summary: "a cannot find its earlier backups. Mount or restore the archive, or delete member/backup-missing in its data directory to accept the loss." }
+
+  - name: skipped revisions are reported for an hour
+    interval: 1m
+    input_series:
+      - { series: 'quorate_backup_skipped_revisions_total{instance="a"}', values: 0 0 26x80 }
+    alert_rule_test:
+      - { eval_time: 70m, alertname: QuorateBackupSkippedRevisions }
+      - eval_time: 30m
+        alertname: QuorateBackupSkippedRevisions
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a has not archived some revisions. Run quorate utl archive verify to see whether another member has." }
+
+  - name: lost objects are reported for an hour
+    interval: 1m
+    input_series:
+      - { series: 'quorate_backup_lost_generations_total{instance="a"}', values: 0 0 1x80 }
+    alert_rule_test:
+      - { eval_time: 70m, alertname: QuorateBackupObjectsLost }
+      - eval_time: 30m
+        alertname: QuorateBackupObjectsLost
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a has lost objects from its archive. Run quorate utl archive verify, and check the bucket's lifecycle rules." }
+
+  - name: retention is reported once it keeps failing
+    interval: 1m
+    input_series:
+      - { series: 'quorate_backup_retention_failures_total{instance="a"}', values: 0+3x60 }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: QuorateBackupRetentionFailing }
+      - eval_time: 40m
+        alertname: QuorateBackupRetentionFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a cannot check or remove its old backups, so the archive may grow. Its log has the cause." }

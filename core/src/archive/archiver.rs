@@ -19,6 +19,7 @@ use core::mem::take;
 use core::task::Poll;
 use core::time::Duration;
 
+use super::backoff::Backoff;
 use super::format::{GenerationId, Kind, Mark, Name, Upload};
 use super::interface::{Config, Failed, Lane, Listed, Notice, Now, Output, Request, Status};
 use super::record::Record;
@@ -35,11 +36,11 @@ pub struct Archiver {
     config: Config,
     random: Random,
     /// The unfinished generations, oldest first.
-    writers: Vec<Writer>,
-    record: Record,
+    pub(super) writers: Vec<Writer>,
+    pub(super) record: Record,
     /// The newest generation in the record that is being saved.
     saving: Option<GenerationId>,
-    retention: Retention,
+    pub(super) retention: Retention,
     lanes: [LaneState; 4],
     /// Delays the next generation after an abandoned one.
     restart: Backoff,
@@ -47,8 +48,10 @@ pub struct Archiver {
     needs_probe: bool,
     applied: LogId,
     /// The last restorable state, and when the store first changed after it.
-    archived: Option<Mark>,
+    pub(super) archived: Option<Mark>,
     lagging_since: Option<Duration>,
+    /// The first and the last revision that this process has archived or counted as skipped.
+    pub(super) counted: Option<(i64, i64)>,
     shutdown_deadline: Option<Duration>,
     notices: VecDeque<Notice>,
     counts: Status,
@@ -59,19 +62,6 @@ struct LaneState {
     is_busy: bool,
     uploading: Option<Name>,
     retry: Backoff,
-}
-
-#[derive(Debug, Default)]
-struct Backoff {
-    delay: Duration,
-    until: Duration,
-}
-
-impl Backoff {
-    fn fail(&mut self, max: Duration, now: Now) {
-        self.delay = (self.delay * 2).clamp(max / 64, max);
-        self.until = now.monotonic + self.delay;
-    }
 }
 
 impl Archiver {
@@ -94,6 +84,7 @@ impl Archiver {
             applied: store.applied(),
             archived: None,
             lagging_since: (store.applied().index > Index(0)).then_some(now.monotonic),
+            counted: None,
             shutdown_deadline: None,
             counts: Status::default(),
         };
@@ -168,6 +159,7 @@ impl Archiver {
         } else {
             state.retry.fail(self.config.stall_timeout / 12, now);
             self.counts.failures += 1;
+            self.counts.retention_failures += u64::from(lane == Lane::Retention);
         }
         match (lane, state.uploading) {
             (Lane::Record, _) => {
@@ -199,7 +191,8 @@ impl Archiver {
     #[must_use]
     pub fn is_finished(&self, now: Now) -> bool {
         let is_saved = !self.record.is_dirty && !self.lanes[Lane::Record as usize].is_busy;
-        let is_flushed = is_saved && self.lagging_since.is_none() && self.buffered_bytes() == 0;
+        let is_empty = self.buffered_bytes() == 0 && !self.has_spooled_segments();
+        let is_flushed = is_saved && self.lagging_since.is_none() && is_empty;
         self.shutdown_deadline.is_some_and(|deadline| is_flushed || now.monotonic >= deadline)
     }
 
@@ -215,7 +208,19 @@ impl Archiver {
         }
     }
 
-    fn buffered_bytes(&self) -> usize {
+    /// Retries the failed upload in `lane` at once. A part of a base gets its full time again.
+    pub(super) fn restart_upload(&mut self, lane: Lane, now: Now) {
+        self.lanes[lane as usize].retry = Backoff::default();
+        if let Some(writer) = self.writers.last_mut().filter(|_| lane == Lane::Base) {
+            writer.restart_part(now);
+        }
+    }
+
+    fn has_spooled_segments(&self) -> bool {
+        self.writers.iter().any(|writer| writer.extents().next().is_some())
+    }
+
+    pub(super) fn buffered_bytes(&self) -> usize {
         self.writers.iter().map(Writer::buffered_bytes).sum()
     }
 
@@ -244,13 +249,27 @@ impl Archiver {
             self.restart.fail(self.config.stall_timeout, now);
             self.notices.push_back(notice);
         }
-        self.writers.retain(|writer| !writer.is_finished());
+        self.retire_writers();
         if self.should_begin(store, now) {
             let id = GenerationId(self.random.below(u64::MAX));
             self.writers.push(Writer::new(id, store, &self.config, now));
             self.record.add(id);
             self.counts.generations += 1;
             self.notices.push_back(Notice::Started(id, store.revision()));
+        }
+    }
+
+    /// Drops the finished generations in order, and counts the revisions between them.
+    fn retire_writers(&mut self) {
+        while let Some(oldest) = self.writers.first().filter(|writer| writer.is_restorable()) {
+            let base = oldest.base_revision;
+            let (_, last) = self.counted.get_or_insert((base, base));
+            self.counts.skipped_revisions += revisions_between(*last, base);
+            *last = oldest.uploaded.revision.max(*last);
+            if !oldest.is_finished() {
+                break;
+            }
+            self.writers.remove(0);
         }
     }
 
@@ -262,6 +281,7 @@ impl Archiver {
             && !self.needs_probe
             && now.monotonic >= self.restart.until
             && self.buffered_bytes() <= self.config.buffer_bytes / 2
+            && !self.has_spooled_segments()
             && !must_remove_history(store, &self.config)
     }
 
@@ -277,7 +297,7 @@ impl Archiver {
     }
 
     fn next_part(&mut self, store: &Store, values: &mut Values) -> Poll<Option<Upload>> {
-        match self.writers.last_mut().filter(|it| it.is_recorded && !it.is_restorable()) {
+        match self.writers.last_mut().filter(|it| it.may_upload() && !it.is_restorable()) {
             Some(writer) => writer.next_part(store, &self.config, values).map(Some),
             None => Poll::Ready(self.needs_probe.then(Upload::clock)),
         }
@@ -303,6 +323,7 @@ impl Archiver {
     fn on_lost(&mut self, id: GenerationId, now: Now) {
         self.writers.retain(|writer| writer.id != id);
         self.archived = None;
+        self.counts.lost_generations += 1;
         self.lagging_since.get_or_insert(now.monotonic);
         self.notices.push_back(Notice::Lost(id));
     }
@@ -317,4 +338,9 @@ impl Archiver {
             lanes.each_ref().map(|it| Some(it.uploading.filter(|_| it.is_busy)?.generation));
         call(retention, &mut Context { config, record, writers, uploading, now })
     }
+}
+
+/// Returns the number of revisions after `last` and before `next`.
+pub(super) fn revisions_between(last: i64, next: i64) -> u64 {
+    u64::try_from(next - last - 1).unwrap_or(0)
 }

@@ -35,6 +35,12 @@ pub struct Config {
     pub chunk_bytes: usize,
     /// The minimum size of a generation's entries that justifies a new base.
     pub generation_bytes: u64,
+    /// The maximum size of the temporary file for entries that exceed the buffer.
+    #[doc(hidden)]
+    pub spool_bytes: u64,
+    /// The size up to which a base is uploaded even during a crash loop.
+    #[doc(hidden)]
+    pub small_base_bytes: u64,
 }
 
 impl Config {
@@ -56,6 +62,8 @@ impl Config {
             object_bytes: 4 << 20,
             chunk_bytes: 256 << 10,
             generation_bytes: 256 << 20,
+            spool_bytes: 2 << 30,
+            small_base_bytes: 1 << 20,
         }
     }
 
@@ -142,6 +150,21 @@ pub struct Status {
     pub failures: u64,
     /// The number of generations that were started.
     pub generations: u64,
+    /// The size of the entries in the temporary file.
+    #[doc(hidden)]
+    pub spooled_bytes: u64,
+    /// The number of revisions between the end of a generation and the next complete base.
+    #[doc(hidden)]
+    pub skipped_revisions: u64,
+    /// The number of running generations that lost an object.
+    #[doc(hidden)]
+    pub lost_generations: u64,
+    /// The number of failed requests that inspect or remove generations.
+    #[doc(hidden)]
+    pub retention_failures: u64,
+    /// Whether the destination lacks a generation that the member had completed.
+    #[doc(hidden)]
+    pub is_history_missing: bool,
 }
 
 /// An event for the log output.

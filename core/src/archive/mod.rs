@@ -9,9 +9,12 @@
 //! restore verifies the state hash after each entry, so forked histories never mix.
 
 mod archiver;
+mod backoff;
 mod catalog;
 mod chain;
 mod clocks;
+#[doc(hidden)]
+pub mod coordinator;
 mod format;
 mod history;
 mod interface;

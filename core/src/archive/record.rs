@@ -15,6 +15,8 @@ const NAME: &str = "record";
 const ROW_BYTES: usize = 17;
 /// Bounds the record if the destination never permits a removal. The oldest are left to `prune`.
 const MAX_GENERATIONS: usize = 10_000;
+/// The time that the file stores for a defective generation.
+const DEFECTIVE: u64 = u64::MAX;
 
 /// One of the member's own generations.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +61,12 @@ impl Record {
         &self.generations
     }
 
+    /// Returns the newest complete generation and when it became so, unless it is defective.
+    pub fn last_complete(&self) -> Option<(GenerationId, u64)> {
+        let last = self.generations.iter().rev().find_map(|it| Some((it.id, it.completed?)));
+        last.filter(|(_, completed)| *completed != DEFECTIVE)
+    }
+
     pub fn add(&mut self, id: GenerationId) {
         if self.generations.len() >= MAX_GENERATIONS {
             self.generations.remove(0);
@@ -76,7 +84,7 @@ impl Record {
 
     /// Keeps a generation from replacing earlier ones, by dating its base after any window.
     pub fn set_defective(&mut self, id: GenerationId) {
-        self.set_completed(id, Some(u64::MAX));
+        self.set_completed(id, Some(DEFECTIVE));
     }
 
     pub fn remove(&mut self, id: GenerationId) {

@@ -1,7 +1,7 @@
 //! What a member records about itself at the destination, for `verify` and `prune`.
 //!
 //! ```text
-//!   v1/members/ID    cluster | member | retention | written | has caught up (1) | caught up
+//!   v1/members/ID    cluster | member | retention | written | has caught up (1) | caught up | index
 //! ```
 //! Times are in milliseconds, and the object is sealed like any other. The ID is random and kept in
 //! the data directory, because member IDs repeat. A restore never needs a report.
@@ -13,11 +13,11 @@ use core::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::format::{seal, unseal};
-use crate::types::{ClusterId, NodeId};
+use crate::types::{ClusterId, Index, NodeId};
 use crate::wal::Identity;
 
 /// A later release may append fields.
-const BODY_BYTES: usize = 41;
+const BODY_BYTES: usize = 49;
 
 /// A member's retention and progress. It is replaced every five minutes.
 #[doc(hidden)]
@@ -29,6 +29,8 @@ pub struct Report {
     pub written_ms: u64,
     /// When the archive last had all that the cluster had committed, by the same clock.
     pub caught_up_ms: Option<u64>,
+    /// The commit index at that time.
+    pub index: Index,
 }
 
 impl Report {
@@ -54,6 +56,7 @@ impl Report {
             out.put_u64(self.written_ms);
             out.put_u8(self.caught_up_ms.is_some().into());
             out.put_u64(self.caught_up_ms.unwrap_or_default());
+            out.put_u64(self.index.0);
         })
     }
 
@@ -67,6 +70,7 @@ impl Report {
             retention: Duration::from_millis(body.get_u64()),
             written_ms: body.get_u64(),
             caught_up_ms: (body.get_u8() != 0).then_some(body.get_u64()),
+            index: Index(body.get_u64()),
         })
     }
 }

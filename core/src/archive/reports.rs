@@ -43,6 +43,13 @@ impl Reports {
         }
     }
 
+    /// Returns the report of a member that had archived more than `catalog` has.
+    #[must_use]
+    pub fn ahead_of(&self, catalog: &Catalog) -> Option<Report> {
+        let end = catalog.generations().iter().map(|it| it.last().id.index).max();
+        self.readable.iter().map(|it| it.0).find(|report| Some(report.index) > end)
+    }
+
     /// Returns how long ago the archive was last known to be current, or `None` if the clocks do
     /// not show that.
     ///
@@ -68,8 +75,10 @@ impl Reports {
     }
 }
 
-/// Whether the member's last generation exists, and is complete.
+/// Whether the member's last generation is complete, and one of its own has the reported entry.
 fn is_restorable(report: &Report, catalog: &Catalog) -> bool {
     let is_own = |it: &&Generation| it.identity() == Some(report.identity) && !it.is_unfinished();
-    catalog.generations().iter().rfind(is_own).is_some_and(|it| it.defect().is_none())
+    let mut own = catalog.generations().iter().filter(is_own);
+    own.clone().filter_map(Generation::range).any(|(_, end)| end.id.index >= report.index)
+        && own.next_back().is_some_and(|it| it.defect().is_none())
 }

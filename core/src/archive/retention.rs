@@ -61,6 +61,9 @@ pub(super) struct Retention {
     closed: BTreeSet<GenerationId>,
     /// The destination's time in this round.
     destination_ms: Option<u64>,
+    /// A generation that the member is looking for. Neither it nor an earlier one may expire,
+    /// because they may be on a volume that is not mounted.
+    pub protected: Option<GenerationId>,
 }
 
 #[derive(Debug)]
@@ -77,6 +80,18 @@ enum Step {
 }
 
 impl Retention {
+    /// Lets the first round remove the abandoned generations up to `last`.
+    pub fn close_through(&mut self, last: GenerationId, record: &Record) {
+        let ids = record.generations().iter().rev().map(|it| it.id);
+        self.closed.extend(ids.skip_while(|id| *id != last));
+    }
+
+    /// Audits the running generation as soon as the current round is over.
+    pub fn request_audit(&mut self) {
+        (self.next_round, self.rounds_since_audit) = (Duration::ZERO, u32::MAX);
+        self.closed.clear();
+    }
+
     pub fn next_request(&mut self, cx: &mut Context<'_>) -> Option<Request> {
         if self.steps.is_empty() && cx.now.monotonic >= self.next_round {
             self.plan_round(cx);
@@ -107,7 +122,7 @@ impl Retention {
             self.steps.extend([Step::TouchClock, Step::ReadClock]);
             self.steps.extend(successors.iter().rev().map(|it| Step::ConfirmSuccessor(it.id)));
         }
-        self.rounds_since_audit += 1;
+        self.rounds_since_audit = self.rounds_since_audit.saturating_add(1);
         if let Some(Writer { id, inventory, .. }) =
             cx.writers.iter().find(|writer| writer.is_open && writer.is_restorable())
             && (self.rounds_since_audit > inventory.objects / PAGE_OBJECTS
@@ -189,7 +204,7 @@ impl Retention {
             let from_successor =
                 cx.record.generations().iter().rev().skip_while(|it| it.id != successor.id());
             self.steps.clear();
-            for earlier in from_successor.skip(1) {
+            for earlier in from_successor.skip(1).take_while(|it| Some(it.id) != self.protected) {
                 if earlier.completed.is_some() && self.closed.contains(&earlier.id) {
                     self.steps.push_front(Step::Expire(earlier.id, end.id.index));
                 }

@@ -11,6 +11,7 @@ use core::mem::{replace, take};
 use core::task::{Poll, ready};
 use core::time::Duration;
 
+use super::coordinator::Extent;
 use super::format::{GenerationId, Item, Kind, Mark, Name, Upload};
 use super::interface::{Config, Notice, Now};
 use super::inventory::Inventory;
@@ -29,6 +30,9 @@ pub(super) struct Writer {
     pub is_open: bool,
     /// Whether uploads may begin, because there was an attempt to save its ID.
     pub is_recorded: bool,
+    /// Whether its uploads wait, because the member is in a crash loop.
+    pub is_delayed: bool,
+    pub base_revision: i64,
     /// The end of the acknowledged segments, or else the base.
     pub uploaded: Mark,
     pub inventory: Inventory,
@@ -58,27 +62,43 @@ struct Base {
 #[derive(Debug)]
 struct Batch {
     opened: Duration,
+    /// Its share of the buffer. A segment that was read back from the spool has none.
     bytes: usize,
+    /// The revision after its last item.
+    revision: i64,
     items: Vec<Item>,
     sealed: Option<Upload>,
+    spooled: Option<Extent>,
 }
 
 impl Batch {
     fn new(now: Now) -> Self {
-        Self { opened: now.monotonic, bytes: 0, items: Vec::new(), sealed: None }
+        let opened = now.monotonic;
+        Self { opened, bytes: 0, revision: 0, items: Vec::new(), sealed: None, spooled: None }
     }
 
     fn push(&mut self, item: Item) {
         self.bytes += item.1.len() + ITEM_OVERHEAD;
+        self.revision = item.0.revision;
         self.items.push(item);
     }
 
     fn is_full(&self, config: &Config) -> bool {
-        self.sealed.is_some() || self.bytes >= config.object_bytes
+        self.sealed.is_some() || self.spooled.is_some() || self.bytes >= config.object_bytes
     }
 
     fn seal(&mut self, id: GenerationId, kind: Kind) -> Upload {
         self.sealed.get_or_insert_with(|| Upload::new(id, kind, take(&mut self.items))).clone()
+    }
+
+    fn seal_segment(&mut self, id: GenerationId, is_early: bool) -> Option<Upload> {
+        let Some((first, _)) = self.items.first() else { return self.sealed.clone() };
+        Some(self.seal(id, Kind::Segment { first: first.id.index, is_early }))
+    }
+
+    /// Whether it is only in the spool.
+    fn needs_load(&self) -> bool {
+        self.spooled.is_some() && self.sealed.is_none()
     }
 }
 
@@ -90,6 +110,8 @@ impl Writer {
             id,
             is_open: true,
             is_recorded: false,
+            is_delayed: false,
+            base_revision: mark.revision,
             uploaded: mark,
             inventory: Inventory::default(),
             base: Some(Base {
@@ -110,6 +132,20 @@ impl Writer {
 
     pub fn is_restorable(&self) -> bool {
         self.base.is_none()
+    }
+
+    pub fn may_upload(&self) -> bool {
+        self.is_recorded && !self.is_delayed
+    }
+
+    /// Returns the approximate size of the base, while it is incomplete.
+    pub fn base_bytes(&self) -> Option<u64> {
+        self.base.as_ref().map(|base| base.store_bytes)
+    }
+
+    /// Restarts the time in which the base must make progress.
+    pub fn restart_part(&mut self, now: Now) {
+        self.base.iter_mut().for_each(|base| base.part.opened = now.monotonic);
     }
 
     pub fn is_finished(&self) -> bool {
@@ -160,7 +196,7 @@ impl Writer {
     /// Returns the reason to abandon the base, if there is one.
     pub fn obstacle(&self, store: &Store, config: &Config, now: Now) -> Option<Notice> {
         let base = self.base.as_ref()?;
-        if now.monotonic >= base.part.opened + config.stall_timeout {
+        if !self.is_delayed && now.monotonic >= base.part.opened + config.stall_timeout {
             Some(Notice::Stalled(self.id))
         } else if !base.capture.as_ref()?.is_of(store) {
             Some(Notice::Replaced(self.id))
@@ -194,15 +230,55 @@ impl Writer {
 
     /// Whether the oldest segment should be uploaded now.
     pub fn has_due_segment(&self, config: &Config, now: Now) -> bool {
-        self.segments.front().is_some_and(|segment| {
+        self.segments.front().filter(|segment| !segment.needs_load()).is_some_and(|segment| {
             let is_old = now.monotonic.saturating_sub(segment.opened) >= config.max_lag / 2;
-            self.is_recorded && (is_old || !self.is_open || segment.is_full(config))
+            self.may_upload() && (is_old || !self.is_open || segment.is_full(config))
         })
     }
 
     pub fn next_segment(&mut self) -> Option<Upload> {
-        let (first, is_early) = (self.uploaded.id.index.next(), !self.is_restorable());
-        Some(self.segments.front_mut()?.seal(self.id, Kind::Segment { first, is_early }))
+        self.segments.front_mut()?.seal_segment(self.id, self.base.is_some())
+    }
+
+    /// Returns the places of its segments in the spool.
+    pub fn extents(&self) -> impl Iterator<Item = Extent> {
+        self.segments.iter().filter_map(|segment| segment.spooled)
+    }
+
+    /// Returns the newest full segment in the buffer, unless it is the next to be uploaded.
+    pub fn segment_to_spool(&mut self, config: &Config) -> Option<Upload> {
+        let mut waiting = self.segments.iter_mut().skip(1);
+        let segment = waiting.rfind(|it| it.spooled.is_none() && it.is_full(config))?;
+        segment.seal_segment(self.id, self.base.is_some())
+    }
+
+    /// Frees the segment at `extent`, if it is still waiting.
+    pub fn on_spooled(&mut self, extent: Extent) {
+        for segment in self.segments.iter_mut().skip(1) {
+            if segment.sealed.take_if(|upload| extent.holds(upload)).is_some() {
+                (segment.bytes, segment.spooled) = (0, Some(extent));
+            }
+        }
+    }
+
+    pub fn segment_to_load(&self) -> Option<Extent> {
+        self.segments.front().filter(|segment| segment.needs_load())?.spooled
+    }
+
+    pub fn on_loaded(&mut self, upload: &Upload) {
+        if self.segment_to_load().is_some_and(|extent| extent.holds(upload)) {
+            self.segments[0].sealed = Some(upload.clone());
+        }
+    }
+
+    /// Closes the generation before its first segment that is only in the spool, if it has one.
+    /// Returns its last revision.
+    pub fn discard_spooled(&mut self) -> Option<i64> {
+        let first = self.segments.iter().position(Batch::needs_load);
+        self.segments.iter_mut().for_each(|segment| segment.spooled = None);
+        let discarded = self.segments.drain(first?..).next()?;
+        (self.is_open, self.missed) = (false, Some(discarded.opened));
+        Some(self.segments.back().map_or(self.uploaded.revision, |segment| segment.revision))
     }
 
     pub fn acknowledge(&mut self, name: Name, now: Now) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use quorate_core::archive::Report;
-use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::types::{ClusterId, Index, NodeId};
 use quorate_core::wal::Identity;
 
 use crate::archive::{Archive, assert_contains, wait_archived};
@@ -48,6 +48,7 @@ fn prune_keeps_the_longest_recorded_retention() {
     let report = Report {
         identity: Identity { cluster: ClusterId(1), member: NodeId(0xab) },
         retention: Duration::from_secs(720 * 3600),
+        index: Index(1),
         written_ms: 0,
         caught_up_ms: None,
     };

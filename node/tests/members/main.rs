@@ -50,6 +50,7 @@
 
 mod alerts;
 mod archive;
+mod archive_outages;
 mod archive_reading;
 mod archive_s3;
 mod backup;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_core::archive::{ReadDecision, ReadRetry, Report, Reports, Target};
 use quorate_core::store::Store;
+use quorate_core::types::Index;
 use quorate_testkit::store::harness::{configuration, entry};
 
 use super::history::config_of;
@@ -52,6 +53,7 @@ fn report(hours: u64, written: u64, caught_up: Option<u64>) -> Report {
     Report {
         identity: IDENTITY,
         retention: Duration::from_secs(hours * HOUR),
+        index: Index(1),
         written_ms: written * 1000,
         caught_up_ms: caught_up.map(|seconds| seconds * 1000),
     }
@@ -121,5 +123,31 @@ fn a_restore_outlasts_each_outage_but_waits_for_only_one_failing_object() {
         assert_eq!(exhaust(retry, hang, true), (ReadDecision::Skip, patient));
         assert_eq!(exhaust(retry, hang, true), (ReadDecision::Skip, brief));
         assert_eq!(exhaust(retry, hang, false), (ReadDecision::GiveUp, patient));
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_back_during_a_gap_makes_no_fork() {
+    let bucket = &mut Bucket { ahead: (100, 0), ..Bucket::default() };
+    let mut member = Member::new(bucket, config());
+    bucket.is_down = true;
+    member.write(bucket, "abc");
+    (bucket.is_down, bucket.ahead) = (false, (0, 0));
+    member.restart(bucket, config());
+    assert_eq!(bucket.revision(Target::Latest), Ok(4));
+}
+
+#[test]
+fn a_majority_that_restarted_after_the_time_causes_only_a_warning() {
+    let (bucket, mut store) = (&mut Bucket::default(), Store::new());
+    store.replay(&entry(1, Some(configuration(&[1, 2, 3]))));
+    for (member, restarted, warning) in [(3, 10, None), (2, 200, None), (1, 200, Some((1, 2)))] {
+        bucket.seconds = 0;
+        let first = Member::start(bucket, config_of(member), store.clone(), None);
+        bucket.seconds = restarted;
+        first.restart(bucket, config_of(member)).write(bucket, "a");
+        let restored = bucket.restore(Target::Time(100_000)).unwrap();
+        let disagreement = restored.disagreement.map(|it| it.revisions);
+        assert_eq!((restored.store.revision(), disagreement), (2, warning));
     }
 }

@@ -2,6 +2,7 @@
 
 mod archiver;
 mod clocks;
+mod coordinator;
 mod format;
 mod history;
 mod restore;

@@ -5,6 +5,8 @@
 //!     cluster-<id>-<number>   empty: names the cluster; also in the WAL directory
 //!     identity                the IDs of this directory and of the peers' directories
 //!     generations             what this member has created under --backup-url
+//!     backup-state            its crashes, and the ID of its report in that archive
+//!     backup-missing          empty: that archive lacks a generation
 //!     lock                    held exclusively while the process lives
 //!     forced, cut-off-ID      empty: see the core's `startup/markers.rs`
 //!     no-quota                empty: likewise

@@ -41,6 +41,11 @@ impl SnapshotProgress {
         self.lacks_store.load(Ordering::Relaxed)
     }
 
+    /// Whether a snapshot is being received or installed.
+    pub fn is_receiving(&self) -> bool {
+        self.lock().is_some()
+    }
+
     /// Records that a snapshot was installed.
     pub fn installed(&self) {
         if self.lacks_store.swap(false, Ordering::Relaxed) {

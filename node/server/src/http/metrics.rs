@@ -129,6 +129,16 @@ fn export_backup(member: &Member, page: &mut Page) {
     let help = "Entries in memory that wait for their upload.";
     page.gauge("quorate_backup_buffered_bytes", help, status.buffered_bytes);
     page.counter("quorate_backup_failures_total", "Failed archive requests.", status.failures);
+    let help = "Entries in a temporary file that wait for their upload.";
+    page.gauge("quorate_backup_spooled_bytes", help, status.spooled_bytes);
+    let help = "Revisions that this member's generations cannot restore, because it skipped them.";
+    page.counter("quorate_backup_skipped_revisions_total", help, status.skipped_revisions);
+    let help = "Running generations of which an object was missing or truncated.";
+    page.counter("quorate_backup_lost_generations_total", help, status.lost_generations);
+    let help = "Failed requests that inspect or remove generations.";
+    page.counter("quorate_backup_retention_failures_total", help, status.retention_failures);
+    let help = "1 if the archive lacks a generation that this member had completed.";
+    page.gauge("quorate_backup_history_missing", help, u64::from(status.is_history_missing));
 }
 
 /// Exports the metrics of the store, leases and watchers.

@@ -2,7 +2,7 @@
 
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
-use quorate_core::archive::{Generation, Mark, Restorer};
+use quorate_core::archive::{Generation, GenerationId, Mark, Restorer};
 use serde_json::{Value, json};
 
 use super::reader::Reader;
@@ -29,11 +29,13 @@ pub fn list(mut reader: Reader, format: Format) -> Result<(), Failure> {
     }
     print_table(generations.iter())?;
     gaps.iter().try_for_each(print_gap)?;
-    for (one, other) in forks {
-        print_line(format!("Fork: generations {one} and {other} have different histories"))?;
-    }
+    forks.iter().try_for_each(print_fork)?;
     let mut defects = generations.iter().filter_map(Generation::defect);
     defects.try_for_each(|defect| print_line(format!("Incomplete: {defect}")))
+}
+
+pub fn print_fork((one, other): &(GenerationId, GenerationId)) -> Result<(), Failure> {
+    print_line(format!("Fork: generations {one} and {other} have different histories"))
 }
 
 pub fn print_gap(&(after, before): &(Mark, Mark)) -> Result<(), Failure> {

@@ -62,6 +62,9 @@ impl Reader {
     ) -> Result<Self, Failure> {
         let destination = Destination::new(url, if retry.is_some() { 0 } else { RETRIES })
             .map_err(|error| Failure::new(Exit::Arguments, format!("invalid archive: {error}")))?;
+        for warning in destination.warnings() {
+            to_stderr!("Warning: {warning}");
+        }
         Ok(Self {
             destination,
             generation,

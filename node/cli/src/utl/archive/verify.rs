@@ -7,7 +7,7 @@ use quorate_client::failure::Failure;
 use quorate_common::{clock, go, to_stderr};
 use quorate_core::archive::{Catalog, Defect, Flaw, Generation, Reports, Restorer, Source};
 
-use super::list::print_gap;
+use super::list::{print_fork, print_gap};
 use super::print_line;
 use super::reader::Reader;
 use crate::utl::failed;
@@ -20,10 +20,24 @@ pub fn verify(mut reader: Reader, replays: bool, max_age: Option<Duration>) -> R
     for name in &reports.unreadable {
         to_stderr!("Warning: cannot read the member's report {name}");
     }
+    // A report can be newer than the first listing.
+    if reports.ahead_of(&catalog).is_some()
+        && let Some(report) = reports.ahead_of(&reader.catalog()?)
+    {
+        to_stderr!(
+            "Warning: member {} had archived later entries than the archive has; unless you pruned \
+             them, they are lost",
+            report.identity.member
+        );
+    }
     let (objects, defects) = check_objects(&mut reader, &catalog, replays)?;
     let (generations, gaps) = (catalog.generations(), catalog.entry_gaps());
     defects.iter().try_for_each(print_line)?;
     gaps.iter().try_for_each(print_gap)?;
+    if replays {
+        let forks = Restorer::new(catalog.clone(), &mut reader).forks().map_err(failed)?;
+        forks.iter().try_for_each(print_fork)?;
+    }
     if let Some(age) = age {
         let age = go::duration(Duration::from_secs(age.as_secs()));
         print_line(format!("Age: {age} since the archive was last known to be current"))?;

@@ -1,54 +1,48 @@
-//! Drives the core's [`Archiver`], which decides what to upload, retry and delete.
+//! Drives the core's [`Coordinator`], which decides what to upload, retry and delete.
 //!
 //! ```text
-//!   apply --entries--> Archiver <--poll, complete-- backup thread --requests--> uploads runtime
+//!   apply --entries--> Coordinator <--poll, complete-- backup thread --tasks--> uploads runtime
 //! ```
 //! The store is locked before the archiver. Neither lock is held during I/O, and requests have their
 //! own threads, so a destination that hangs cannot delay a client.
 
+mod executor;
+
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use quorate_client::destination::Destination;
 use quorate_common::clock;
-use quorate_common::fs::replace_file;
 use quorate_common::runtime::runtime;
-use quorate_core::archive::{self, Archiver, Failed, Lane, Listed, Now, Output, Request, Status};
+use quorate_core::archive::coordinator::{Action, Coordinator, Job, Response, Saved, Slot, Task};
+use quorate_core::archive::{self, Failed, Lane, Now, Status};
 use quorate_core::raft::Entry;
 use quorate_core::store::{AppliedStep, Store, Values};
 use tokio::runtime::{Handle, Runtime};
-use tokio::task::block_in_place;
 
+use self::executor::{Executor, RECORD, STATE};
 use super::random_id;
-use crate::backend::space::measure;
 use crate::config::Config;
 use crate::error::{self, Classify, Error};
 use crate::member::Member;
 use crate::supervisor::spawn;
 
-/// The file in the data directory that lists the generations which this member may delete.
-const RECORD: &str = "member/generations";
 /// The minimum time between warnings about failed requests.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// What an archive leaves free on a member's own disk, beyond the member's reserve.
-const MAX_HEADROOM_BYTES: u64 = 1 << 30;
 
 /// The archiver, as the member's threads share it.
 pub struct Backup {
-    archiver: Mutex<Archiver>,
+    archiver: Mutex<Coordinator>,
     events: Sender<Event>,
     started: Instant,
 }
 
 enum Event {
     Wake,
-    Completed(Lane, io::Result<Vec<Listed>>),
+    Completed(Slot, io::Result<Response>),
     Stop,
 }
 
@@ -82,24 +76,27 @@ pub fn start(config: &Config, member: &Arc<Member>) -> Result<(), Error> {
     (settings.max_lag, settings.retention) = (flags.max_lag, flags.retention);
     settings.quota = u64::try_from(member.space.quota()).ok();
     tracing::info!(url, "max-lag" = ?flags.max_lag, retention = ?flags.retention, "archiving");
-    let saved = match fs::read(&record) {
+    for warning in flags.destination.warnings() {
+        tracing::warn!("{warning}");
+    }
+    let record = match fs::read(&record) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         saved => Some(saved.map_err(|error| Error::file("read", &record, error))?),
     };
+    // Without its state, a member only forgets its crashes and its alert.
+    let state = fs::read(config.data_dir.join(STATE)).ok();
+    let saved = Saved { record: record.as_deref(), state: state.as_deref() };
     let (interval, started) = (settings.poll_interval(), Instant::now());
-    let archiver =
-        Archiver::new(settings, random_id(), saved.as_deref(), &member.store(), now(started));
+    let archiver = Coordinator::new(settings, random_id(), saved, &member.store(), now(started));
     let (events, inbox) = channel();
     let backup = Arc::new(Backup { archiver: Mutex::new(archiver), events, started });
-    let own = config.wal_dir.iter().chain([&config.data_dir]);
-    let own_devices = own.flat_map(fs::metadata).map(|metadata| metadata.dev()).collect();
     let runtime = runtime("uploads", 1).or_kind(error::ErrorKind::System)?;
     let thread = BackupThread {
         member: Arc::clone(member),
         backup: Arc::clone(member.backup.get_or_init(|| backup)),
         runtime: runtime.handle().clone(),
-        io: Arc::new(Io { destination: flags.destination.clone(), record, own_devices }),
-        warned: None,
+        executor: Arc::new(Executor::new(config, flags.destination.clone())),
+        warned: Vec::new(),
     };
     spawn("backup", move || {
         let _runtime = DetachOnDrop(Some(runtime));
@@ -120,30 +117,32 @@ struct BackupThread {
     member: Arc<Member>,
     backup: Arc<Backup>,
     runtime: Handle,
-    io: Arc<Io>,
-    warned: Option<Instant>,
+    executor: Arc<Executor>,
+    /// The recent warnings about failed tasks.
+    warned: Vec<(&'static str, Instant)>,
 }
 
 impl BackupThread {
     fn run(mut self, inbox: &Receiver<Event>, interval: Duration) {
         let (mut values, started) = (Values::deferred(), self.backup.started);
         loop {
+            self.observe_member();
             let store = self.member.store();
             let output = self.backup.archiver.lock().poll(&store, &mut values, now(started));
             drop(store);
             let wait = if output.is_some() { Duration::ZERO } else { interval };
             match output {
-                Some(Output::Yield) => values.load(),
-                Some(Output::Notice(notice)) if notice.is_warning() => tracing::warn!("{notice}"),
-                Some(Output::Notice(notice)) => tracing::info!("{notice}"),
-                Some(Output::Request(lane, request)) => self.submit(lane, request),
+                Some(Action::Yield) => values.load(),
+                Some(Action::Log(event)) if event.is_warning() => tracing::warn!("{event}"),
+                Some(Action::Log(event)) => tracing::info!("{event}"),
+                Some(Action::Start(slot, task)) => self.submit(slot, task),
                 None if self.backup.archiver.lock().is_finished(now(started)) => break,
                 None => {}
             }
             for event in inbox.recv_timeout(wait).into_iter().chain(inbox.try_iter()) {
                 match event {
                     Event::Wake => {}
-                    Event::Completed(lane, result) => self.complete(lane, result),
+                    Event::Completed(slot, result) => self.complete(slot, result),
                     Event::Stop => self.backup.archiver.lock().shut_down(now(started)),
                 }
             }
@@ -154,67 +153,47 @@ impl BackupThread {
         }
     }
 
-    fn submit(&self, lane: Lane, request: Request) {
-        let (io, events) = (Arc::clone(&self.io), self.backup.events.clone());
-        let is_in_data_dir = matches!(request, Request::SaveRecord(_));
+    fn observe_member(&self) {
+        let (member, archiver) = (&self.member, &self.backup.archiver);
+        let is_current = member.status.follows_leader() && !member.snapshot_progress.is_receiving();
+        let commit = is_current.then(|| member.status.view().commit);
+        archiver.lock().set_commit_index(commit, now(self.backup.started));
+        if archiver.lock().needs_disk() {
+            let disk = self.executor.data_disk(&member.space);
+            archiver.lock().set_disk(disk);
+        }
+    }
+
+    fn submit(&self, slot: Slot, task: Task) {
+        let (executor, events) = (Arc::clone(&self.executor), self.backup.events.clone());
+        let is_in_data_dir = task.is_in_data_directory();
         let (_, store_bytes) = self.member.space.usage();
         let task = async move {
-            let _ = events.send(Event::Completed(lane, io.execute(request, store_bytes).await));
+            let _ = events.send(Event::Completed(slot, executor.execute(task, store_bytes).await));
         };
         // A task can outlive the lock on the data directory, but this thread cannot.
         if is_in_data_dir { self.runtime.block_on(task) } else { drop(self.runtime.spawn(task)) }
     }
 
-    fn complete(&mut self, lane: Lane, result: io::Result<Vec<Listed>>) {
-        if let Err(error) = &result
-            && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)
-        {
-            tracing::warn!("cannot archive to {}, retrying: {error}", self.io.destination);
-            self.warned = Some(Instant::now());
-        }
-        let result = result.map_err(|_| Failed);
-        self.backup.archiver.lock().complete(lane, result, now(self.backup.started));
-    }
-}
-
-/// Executes the archiver's requests.
-struct Io {
-    destination: Destination,
-    record: PathBuf,
-    /// The file systems of the data and WAL directories.
-    own_devices: Vec<u64>,
-}
-
-impl Io {
-    async fn execute(&self, request: Request, store_bytes: u64) -> io::Result<Vec<Listed>> {
-        match request {
-            Request::Put(upload) => {
-                let content = upload.encode();
-                // Retention writes an empty object to read the clock, and must be able to go on.
-                if let Some(root) = self.destination.directory().filter(|_| !content.is_empty()) {
-                    block_in_place(|| self.check_headroom(root, store_bytes))?;
-                }
-                self.destination.put(&upload.name(), content).await?;
-            }
-            Request::List(prefix) => return self.destination.list(&prefix).await,
-            Request::Delete(name) => self.destination.delete(&name).await?,
-            Request::SaveRecord(content) => {
-                replace_file(&self.record, &self.record.with_extension("new"), &content)
-                    .map_err(|error| io::Error::other(Error::file("write", &self.record, error)))?;
-            }
-        }
-        Ok(Vec::new())
+    fn complete(&mut self, slot: Slot, result: io::Result<Response>) {
+        let result = result.inspect_err(|error| self.warn(slot, error)).map_err(|_| Failed);
+        self.backup.archiver.lock().complete(slot, result, now(self.backup.started));
     }
 
-    /// An archive on the member's own disk counts as full before the member would run out of space.
-    fn check_headroom(&self, root: &Path, store_bytes: u64) -> io::Result<()> {
-        let existing = root.ancestors().find(|path| path.exists()).unwrap_or(root);
-        let disk = measure(existing);
-        if self.own_devices.contains(&existing.metadata()?.dev())
-            && disk.left(store_bytes) < MAX_HEADROOM_BYTES.min(disk.size / 8)
-        {
-            return Err(io::Error::other("the member needs the remaining space on this disk"));
+    fn warn(&mut self, slot: Slot, error: &io::Error) {
+        let action = match slot {
+            Slot::Archiver(Lane::Log | Lane::Base) => "archive to",
+            Slot::Archiver(Lane::Retention) | Slot::Job(Job::Presence | Job::CrashLoop) => {
+                "check or remove generations in"
+            }
+            Slot::Archiver(Lane::Record) | Slot::Job(Job::State) => "record what is archived in",
+            Slot::Job(Job::Spool) => "use a temporary file for the entries that wait for",
+            Slot::Job(Job::Report) => "write this member's report to",
+        };
+        self.warned.retain(|(_, at)| at.elapsed() < WARNING_INTERVAL);
+        if self.warned.iter().all(|(recent, _)| *recent != action) {
+            tracing::warn!("cannot {action} {}, retrying: {error}", self.executor.destination);
+            self.warned.push((action, Instant::now()));
         }
-        Ok(())
     }
 }

@@ -1,0 +1,268 @@
+//! Runs an [`Archiver`] together with what protects it from crash loops, outages and lost volumes.
+//!
+//! The server and the simulator drive this type. Each [`Job`] has its own task and backoff, so none
+//! waits for another, and uploads wait for none of them.
+
+mod crash_loop;
+mod presence;
+mod reporter;
+mod spool;
+mod state;
+mod task;
+mod upload_timeout;
+
+use alloc::collections::VecDeque;
+use core::mem::take;
+use core::time::Duration;
+
+use self::crash_loop::CrashLoop;
+use self::presence::Presence;
+use self::reporter::Reporter;
+use self::spool::Spool;
+use self::state::State;
+use self::upload_timeout::UploadTimeout;
+use super::archiver::revisions_between;
+use super::backoff::Backoff;
+use super::{Archiver, Config, Failed, GenerationId, Notice, Now, Output, Request, Status};
+use crate::entry::Entry;
+use crate::random::Random;
+use crate::store::{AppliedStep, Store, Values};
+use crate::types::Index;
+
+pub use self::spool::{Disk, Extent};
+pub use self::task::{Action, Event, Job, MARKER, Response, Slot, Task};
+
+/// The files that earlier processes saved in the data directory.
+#[derive(Clone, Copy, Debug)]
+pub struct Saved<'a> {
+    pub record: Option<&'a [u8]>,
+    pub state: Option<&'a [u8]>,
+}
+
+/// The continuous backup of one process.
+#[derive(Debug)]
+pub struct Coordinator {
+    cx: Context,
+    crash_loop: CrashLoop,
+    presence: Presence,
+    reporter: Reporter,
+    spool: Spool,
+    /// One per lane.
+    timeouts: [UploadTimeout; 4],
+    jobs: [JobState; 5],
+    /// The state that was last written, unless that failed.
+    saved: Option<State>,
+    /// The lag that earlier processes left, so that a crash loop cannot hide it.
+    earlier_lag: Duration,
+    failures: u64,
+}
+
+/// What the jobs share.
+#[derive(Debug)]
+struct Context {
+    config: Config,
+    archiver: Archiver,
+    state: State,
+    events: VecDeque<Event>,
+}
+
+#[derive(Debug, Default)]
+struct JobState {
+    is_busy: bool,
+    retry: Backoff,
+}
+
+impl Context {
+    /// Returns the unit of all timers, which the simulator shortens.
+    fn minute(&self) -> Duration {
+        self.config.stall_timeout
+    }
+
+    fn is_writing(&self, id: GenerationId) -> bool {
+        self.archiver.writers.iter().any(|writer| writer.id == id)
+    }
+}
+
+impl Coordinator {
+    /// `seed` must be unique to this process.
+    #[must_use]
+    pub fn new(config: Config, seed: u64, saved: Saved<'_>, store: &Store, now: Now) -> Self {
+        let loaded = saved.state.and_then(|file| State::load(file, config.owner));
+        let is_corrupted = saved.state.is_some() && loaded.is_none();
+        let new_state = || State::new(Random::new(!seed).below(u64::MAX), config.owner);
+        let mut cx = Context {
+            config,
+            archiver: Archiver::new(config, seed, saved.record, store, now),
+            state: loaded.unwrap_or_else(new_state),
+            events: VecDeque::new(),
+        };
+        if is_corrupted {
+            // If there was an alert, the oldest generation is missing too.
+            let oldest = cx.archiver.record.generations().iter().find(|it| it.completed.is_some());
+            cx.state.expected = oldest.map(|it| it.id.0);
+            cx.events.push_back(Event::StateIgnored);
+        }
+        let lagging_since = *cx.state.lagging_since_ms.get_or_insert(now.unix_ms);
+        Self {
+            earlier_lag: Duration::from_millis(now.unix_ms.saturating_sub(lagging_since)),
+            crash_loop: CrashLoop::new(&mut cx, now),
+            presence: Presence::new(&mut cx),
+            reporter: Reporter::default(),
+            spool: Spool::default(),
+            timeouts: [UploadTimeout::new(Duration::from_millis(millis(cx.minute() / 6))); 4],
+            jobs: Default::default(),
+            saved: None,
+            failures: 0,
+            cx,
+        }
+    }
+
+    /// See [`Archiver::on_applied`].
+    pub fn on_applied(
+        &mut self,
+        store: &Store,
+        entries: &[Entry],
+        step: &AppliedStep,
+        now: Now,
+    ) -> bool {
+        let objects = |cx: &Context| cx.archiver.buffered_bytes() / cx.config.object_bytes;
+        let before = objects(&self.cx);
+        self.cx.archiver.on_applied(store, entries, step, now)
+            || (objects(&self.cx) > before && spool::is_needed(&self.cx))
+    }
+
+    /// Whether the next poll needs a current measurement of the data directory's disk.
+    #[must_use]
+    pub fn needs_disk(&self) -> bool {
+        self.spool.is_active(&self.cx)
+    }
+
+    pub fn set_disk(&mut self, disk: Disk) {
+        self.spool.disk = disk;
+    }
+
+    /// Call it before each poll, with `None` unless the member leads or receives a leader's entries.
+    pub fn set_commit_index(&mut self, commit: Option<Index>, now: Now) {
+        self.reporter.observe(commit, &self.cx, now);
+    }
+
+    /// See [`Archiver::poll`].
+    pub fn poll(&mut self, store: &Store, values: &mut Values, now: Now) -> Option<Action> {
+        self.crash_loop.tick(&mut self.cx, now);
+        if let Some(event) = self.cx.events.pop_front() {
+            return Some(Action::Log(event));
+        }
+        for job in [Job::State, Job::Spool, Job::Presence, Job::CrashLoop, Job::Report] {
+            if let Some(task) = self.next_task(job, now) {
+                self.jobs[job as usize].is_busy = true;
+                return Some(Action::Start(Slot::Job(job), task));
+            }
+        }
+        Some(match self.cx.archiver.poll(store, values, now)? {
+            Output::Yield => Action::Yield,
+            Output::Notice(notice) => {
+                if let Notice::Started(id, _) = notice {
+                    self.crash_loop.on_started(id, &mut self.cx, now);
+                } else if let Notice::Completed(_) = notice {
+                    self.presence.on_completed(&mut self.cx, now);
+                } else if let Notice::Lost(id) = notice {
+                    self.presence.on_lost(id, &mut self.cx, now);
+                }
+                Action::Log(Event::Notice(notice))
+            }
+            Output::Request(lane, request) => {
+                let is_upload = matches!(request, Request::Put(_));
+                let timeout = is_upload.then(|| self.timeouts[lane as usize].start(now)).flatten();
+                Action::Start(Slot::Archiver(lane), Task::Request(request, timeout))
+            }
+        })
+    }
+
+    /// Reports the result of the task in `slot`.
+    pub fn complete(&mut self, slot: Slot, result: Result<Response, Failed>, now: Now) {
+        match slot {
+            Slot::Archiver(lane) => {
+                let was_canceled = self.timeouts[lane as usize].finish(result.is_ok(), now);
+                self.cx.archiver.complete(lane, result.map(Response::into_listing), now);
+                if self.cx.archiver.archived.is_some() {
+                    (self.cx.state.lagging_since_ms, self.earlier_lag) = (None, Duration::ZERO);
+                }
+                if was_canceled {
+                    self.cx.archiver.restart_upload(lane, now);
+                }
+            }
+            Slot::Job(job) => self.complete_job(job, result, now),
+        }
+    }
+
+    /// See [`Archiver::shut_down`].
+    pub fn shut_down(&mut self, now: Now) {
+        self.jobs.iter_mut().for_each(|job| job.retry = Backoff::default());
+        self.crash_loop.shut_down(&mut self.cx, now);
+        self.cx.archiver.shut_down(now);
+    }
+
+    /// Whether a shutdown is complete. Call it once a poll has returned `None`.
+    #[must_use]
+    pub fn is_finished(&self, now: Now) -> bool {
+        self.cx.archiver.is_finished(now) && !self.jobs[Job::State as usize].is_busy
+    }
+
+    #[must_use]
+    pub fn status(&self, now: Now) -> Status {
+        let mut status = self.cx.archiver.status(now);
+        if let Some((last, (first, _))) =
+            self.presence.previous_revision.zip(self.cx.archiver.counted)
+        {
+            status.skipped_revisions += revisions_between(last, first);
+        }
+        if !status.unarchived_age.is_zero() {
+            status.unarchived_age += self.earlier_lag;
+        }
+        status.failures += self.failures;
+        status.spooled_bytes = spool::extents(&self.cx).map(|extent| extent.len as u64).sum();
+        status.is_history_missing = self.presence.is_missing;
+        status
+    }
+
+    fn next_task(&mut self, job: Job, now: Now) -> Option<Task> {
+        let (JobState { is_busy, retry }, cx) = (&self.jobs[job as usize], &mut self.cx);
+        match job {
+            _ if *is_busy || now.monotonic < retry.until => None,
+            Job::State if self.saved.as_ref() == Some(&cx.state) => None,
+            Job::State => Some(Task::SaveState(self.saved.insert(cx.state.clone()).to_file())),
+            Job::Spool => self.spool.next_task(cx),
+            Job::Presence => self.presence.next_task(cx, now),
+            Job::CrashLoop => self.crash_loop.next_task(cx, now),
+            Job::Report => self.reporter.next_task(cx, now),
+        }
+    }
+
+    fn complete_job(&mut self, job: Job, result: Result<Response, Failed>, now: Now) {
+        let (state, cx) = (&mut self.jobs[job as usize], &mut self.cx);
+        assert!(take(&mut state.is_busy), "{job:?} has no outstanding task");
+        if result.is_ok() {
+            state.retry = Backoff::default();
+        } else {
+            // The spool must keep following the disk's free space.
+            state.retry.fail(cx.minute() / if job == Job::Spool { 60 } else { 2 }, now);
+            self.failures += 1;
+        }
+        match (job, result) {
+            (Job::Spool, result) => self.spool.complete(result, cx),
+            (Job::Presence, Ok(response)) => self.presence.on_response(response, cx, now),
+            (Job::CrashLoop, Ok(it)) => {
+                if let Some(id) = self.crash_loop.on_listed(it.into_listing(), cx, now) {
+                    self.presence.on_lost(id, cx, now);
+                }
+            }
+            (Job::State, Err(Failed)) => self.saved = None,
+            (Job::Report, Err(Failed)) => self.reporter.write_again(),
+            (Job::State | Job::Report, Ok(_)) | (Job::Presence | Job::CrashLoop, Err(Failed)) => {}
+        }
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

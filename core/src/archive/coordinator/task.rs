@@ -1,0 +1,160 @@
+//! The coordinator's inputs and outputs.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::spool::Extent;
+use crate::archive::{GenerationId, Lane, Listed, Notice, Request, Upload};
+
+/// The empty file in the data directory that the operator deletes to accept a missing generation.
+pub const MARKER: &str = "member/backup-missing";
+
+/// What the driver must do before it polls again.
+#[derive(Debug)]
+pub enum Action {
+    /// Start a task, and report its result exactly once.
+    Start(Slot, Task),
+    /// Release the store, and load the requested values, if any.
+    Yield,
+    Log(Event),
+}
+
+/// A sequence of tasks, of which at most one is outstanding.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Slot {
+    Archiver(Lane),
+    Job(Job),
+}
+
+/// Work that never delays the archiver's own requests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Job {
+    State,
+    Spool,
+    Presence,
+    CrashLoop,
+    Report,
+}
+
+/// An idempotent I/O operation.
+#[derive(Clone, Debug)]
+pub enum Task {
+    /// A request, and the time after which to cancel it, if that is shorter than usual.
+    Request(Request, Option<Duration>),
+    /// Store the member's report at the destination, under this name.
+    PutReport(String, Bytes),
+    /// Replace the state file in the data directory, atomically and durably.
+    SaveState(Bytes),
+    /// Create the [`MARKER`] durably, or remove it.
+    SetMarker(bool),
+    /// Return whether the [`MARKER`] exists.
+    CheckMarker,
+    /// Write an encoded segment to the spool, creating it if necessary.
+    WriteSpool(Extent, Upload),
+    /// Return the [decoded](Extent::decode) segment.
+    ReadSpool(Extent),
+    /// Free the spool's disk space.
+    RemoveSpool,
+}
+
+/// The result of a successful task.
+#[derive(Debug)]
+pub enum Response {
+    Done,
+    Listing(Vec<Listed>),
+    HasMarker(bool),
+    Segment(Upload),
+}
+
+/// An event for the log output.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Event {
+    Notice(Notice),
+    /// A base waits for at most this long, because of a crash loop.
+    Delayed(Duration),
+    Resumed,
+    /// A generation ends at this revision, because the spool was removed or is unreadable.
+    Discarded(GenerationId, i64),
+    /// The destination lacks a generation that was complete.
+    Missing(GenerationId),
+    Returned(GenerationId),
+    /// The operator has deleted the [`MARKER`].
+    Accepted(GenerationId),
+    StateIgnored,
+}
+
+impl Task {
+    pub(super) fn list(directory: String) -> Self {
+        Self::Request(Request::List(directory), None)
+    }
+
+    /// Whether it uses a named file in the data directory.
+    #[must_use]
+    pub fn is_in_data_directory(&self) -> bool {
+        match self {
+            Self::Request(request, _) => matches!(request, Request::SaveRecord(_)),
+            Self::SaveState(_) | Self::SetMarker(_) | Self::CheckMarker => true,
+            Self::PutReport(..) | Self::WriteSpool(..) | Self::ReadSpool(_) | Self::RemoveSpool => {
+                false
+            }
+        }
+    }
+}
+
+impl Response {
+    pub(super) fn into_listing(self) -> Vec<Listed> {
+        if let Self::Listing(listing) = self { listing } else { Vec::new() }
+    }
+}
+
+impl Event {
+    /// Whether the event may need an operator's attention.
+    #[must_use]
+    pub fn is_warning(self) -> bool {
+        match self {
+            Self::Notice(notice) => notice.is_warning(),
+            Self::Delayed(_)
+            | Self::Discarded(..)
+            | Self::Missing(_)
+            | Self::Returned(_)
+            | Self::StateIgnored => true,
+            Self::Resumed | Self::Accepted(_) => false,
+        }
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Notice(notice) => notice.fmt(f),
+            Self::Delayed(time) => write!(
+                f,
+                "delaying the backup's base for up to {time:.0?}, because this member crashed \
+                 three times within an hour; it archives nothing until then"
+            ),
+            Self::Resumed => f.write_str("uploading the backup's delayed base"),
+            Self::Discarded(id, revision) => write!(
+                f,
+                "discarded the backup's temporary file, because the disk is nearly full or \
+                 failing; generation {id} has no revisions after {revision}"
+            ),
+            Self::Missing(id) => write!(
+                f,
+                "backup generation {id} was complete, but is missing from the archive; mount its \
+                 volume or restore its objects, or delete {MARKER} in the data directory to \
+                 accept the loss"
+            ),
+            Self::Returned(id) => write!(
+                f,
+                "backup generation {id} is in the archive again; if a volume was mounted, copy the \
+                 generations under its mount point onto it, or their revisions remain a gap"
+            ),
+            Self::StateIgnored => f.write_str("replacing the backup's corrupted state file"),
+            Self::Accepted(id) => write!(f, "accepted the loss of backup generation {id}"),
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Crash loops, outages, lost volumes and reports, with the server's timeouts.
+
+mod alerts;
+mod crash_loops;
+mod outages;
+
+use bytes::Bytes;
+use quorate_core::api::wire::command;
+use quorate_core::archive::coordinator::{
+    Action, Coordinator, Disk, Event, Response, Saved, Slot, Task,
+};
+use quorate_core::archive::{Config, Failed, Request, Status};
+use quorate_core::store::{Applier, Store, Values};
+use quorate_testkit::store::harness::{configuration, entry, put};
+
+use super::Bucket;
+
+/// A member's machine and its destination, across restarts.
+struct Machine {
+    bucket: Bucket,
+    config: Config,
+    store: Store,
+    process: Coordinator,
+    record: Option<Bytes>,
+    state: Option<Bytes>,
+    has_marker: bool,
+    has_leader: bool,
+    spool: Vec<u8>,
+    disk: Disk,
+    upload_seconds: u64,
+    /// When each task returns. One that times out is `None`.
+    pending: Vec<(u64, Slot, Option<Task>)>,
+    events: Vec<Event>,
+}
+
+impl Machine {
+    fn new(config: Config) -> Self {
+        let (bucket, mut store) = (Bucket::default(), Store::new());
+        store.replay(&entry(1, Some(configuration(&[7]))));
+        let saved = Saved { record: None, state: None };
+        let mut machine = Self {
+            process: Coordinator::new(config, 0, saved, &store, bucket.now()),
+            bucket,
+            config,
+            store,
+            record: None,
+            state: None,
+            has_marker: false,
+            has_leader: true,
+            spool: Vec::new(),
+            disk: Disk { size: 100 << 30, spare: 50 << 30 },
+            upload_seconds: 0,
+            pending: Vec::new(),
+            events: Vec::new(),
+        };
+        machine.poll();
+        machine
+    }
+
+    fn crash(&mut self) {
+        self.bucket.processes += 1;
+        let saved = Saved { record: self.record.as_deref(), state: self.state.as_deref() };
+        let (seed, now) = (self.bucket.processes, self.bucket.now());
+        self.process = Coordinator::new(self.config, seed, saved, &self.store, now);
+        (self.pending, self.events, self.spool) = Default::default();
+        self.poll();
+    }
+
+    fn shut_down(&mut self) {
+        self.process.shut_down(self.bucket.now());
+        self.poll();
+    }
+
+    fn status(&self) -> Status {
+        self.process.status(self.bucket.now())
+    }
+
+    /// Puts one value of this size per second.
+    fn write(&mut self, seconds: u64, bytes: usize) {
+        for _ in 0..seconds {
+            let action = command::Action::Put(put("key", &"x".repeat(bytes)));
+            let entries = [entry(self.store.applied().index.0 + 1, Some(action))];
+            let mut applier = Applier::new(Values::default());
+            applier.reports_states = true;
+            let step = applier.step(&mut self.store, &entries, |_| false, |_, _| {});
+            self.process.on_applied(&self.store, &entries, &step, self.bucket.now());
+            self.wait(1);
+        }
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.bucket.seconds += 1;
+            self.poll();
+        }
+    }
+
+    fn seconds_until_archived(&mut self) -> u64 {
+        let start = self.bucket.seconds;
+        while self.status().archived_revision != Some(self.store.revision()) {
+            assert!(self.bucket.seconds < start + 1000, "{:?}", self.events);
+            self.wait(1);
+        }
+        self.bucket.seconds - start
+    }
+
+    fn poll(&mut self) {
+        let (now, seconds) = (self.bucket.now(), self.bucket.seconds);
+        loop {
+            while let Some(due) = self.pending.iter().position(|it| it.0 <= seconds) {
+                let (_, slot, task) = self.pending.remove(due);
+                let result = task.and_then(|task| self.execute(task));
+                self.process.complete(slot, result.ok_or(Failed), now);
+            }
+            self.process.set_disk(self.disk);
+            let commit = self.has_leader.then(|| self.store.applied().index);
+            self.process.set_commit_index(commit, now);
+            match self.process.poll(&self.store, &mut Values::default(), now) {
+                None => return,
+                Some(Action::Yield) => {}
+                Some(Action::Log(event)) => self.events.push(event),
+                Some(Action::Start(slot, task @ Task::Request(Request::Put(_), timeout))) => {
+                    let limit = timeout.map_or(60, |timeout| timeout.as_secs());
+                    let task = (self.upload_seconds < limit).then_some(task);
+                    self.pending.push((seconds + self.upload_seconds.min(limit), slot, task));
+                }
+                Some(Action::Start(slot, task)) => self.pending.push((seconds, slot, Some(task))),
+            }
+        }
+    }
+
+    fn execute(&mut self, task: Task) -> Option<Response> {
+        match task {
+            Task::Request(Request::SaveRecord(file), _) => self.record = Some(file),
+            Task::SaveState(file) => self.state = Some(file),
+            Task::SetMarker(exists) => self.has_marker = exists,
+            Task::CheckMarker => return Some(Response::HasMarker(self.has_marker)),
+            Task::WriteSpool(at, upload) => {
+                self.spool.resize(self.spool.len().max(at.offset as usize + at.len), 0);
+                self.spool[at.offset as usize..][..at.len].copy_from_slice(&upload.encode());
+            }
+            Task::ReadSpool(at) => {
+                let content = Bytes::copy_from_slice(&self.spool[at.offset as usize..][..at.len]);
+                return at.decode(&content).map(Response::Segment);
+            }
+            Task::RemoveSpool => self.spool.clear(),
+            _ if self.bucket.is_down => return None,
+            Task::PutReport(name, content) => self.replace(name, Some(content))?,
+            Task::Request(Request::Put(it), _) => self.replace(it.name(), Some(it.encode()))?,
+            Task::Request(Request::Delete(name), _) => self.replace(name, None)?,
+            Task::Request(Request::List(it), _) => {
+                return Some(Response::Listing(self.bucket.list(&it)));
+            }
+        }
+        Some(Response::Done)
+    }
+
+    fn replace(&mut self, name: String, content: Option<Bytes>) -> Option<()> {
+        let bucket = &mut self.bucket;
+        bucket.rejected.as_ref().is_none_or(|part| !name.contains(part)).then(|| {
+            bucket.objects.remove(&name);
+            bucket.objects.extend(content.map(|it| (name, (it, bucket.seconds * 1000))));
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Executes the backup's tasks, at the destination and in the data directory.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_client::destination::Destination;
+use quorate_common::fs::{remove_if_there, replace_file};
+use quorate_core::archive::coordinator::{Disk, Extent, MARKER, Response, Task};
+use quorate_core::archive::{Request, Upload};
+use quorate_core::router::DiskSpace;
+use tokio::task::block_in_place;
+
+use crate::backend::space::{Space, measure};
+use crate::config::Config;
+use crate::error::Error;
+
+/// The file in the data directory that lists the generations which this member may delete.
+pub const RECORD: &str = "member/generations";
+pub const STATE: &str = "member/backup-state";
+/// Unlinked as soon as it is open, so that a crash frees its space.
+const SPOOL: &str = "member/backup-spool";
+
+pub struct Executor {
+    pub destination: Destination,
+    data_dir: PathBuf,
+    /// The file systems of the data and WAL directories.
+    own_devices: Vec<u64>,
+    spool: Mutex<Option<File>>,
+}
+
+impl Executor {
+    pub fn new(config: &Config, destination: Destination) -> Self {
+        let own = config.wal_dir.iter().chain([&config.data_dir]);
+        let own_devices = own.flat_map(fs::metadata).map(|metadata| metadata.dev()).collect();
+        let data_dir = config.data_dir.clone();
+        Self { destination, data_dir, own_devices, spool: Mutex::default() }
+    }
+
+    /// Measures the disk that holds the spool.
+    pub fn data_disk(&self, space: &Space) -> Disk {
+        let ([DiskSpace { merging, .. }, _], store_bytes) = space.usage();
+        disk(DiskSpace { merging, ..measure(&self.data_dir.join("member")) }, store_bytes)
+    }
+
+    pub async fn execute(&self, task: Task, store_bytes: u64) -> io::Result<Response> {
+        match task {
+            Task::Request(Request::Put(upload), timeout) => {
+                self.put(&upload, timeout, store_bytes).await?;
+            }
+            Task::Request(Request::List(prefix), _) => {
+                return self.destination.list(&prefix).await.map(Response::Listing);
+            }
+            Task::Request(Request::Delete(name), _) => self.destination.delete(&name).await?,
+            Task::PutReport(name, content) => self.destination.put(&name, content).await?,
+            Task::Request(Request::SaveRecord(content), _) => self.save(RECORD, &content)?,
+            Task::SaveState(content) => self.save(STATE, &content)?,
+            Task::SetMarker(true) => self.save(MARKER, &[])?,
+            Task::SetMarker(false) => remove_if_there(&self.data_dir.join(MARKER))?,
+            Task::CheckMarker => {
+                return fs::exists(self.data_dir.join(MARKER)).map(Response::HasMarker);
+            }
+            Task::WriteSpool(extent, upload) => {
+                block_in_place(|| self.write_spool(extent, &upload))?;
+            }
+            Task::ReadSpool(extent) => {
+                return block_in_place(|| self.read_spool(extent)).map(Response::Segment);
+            }
+            Task::RemoveSpool => block_in_place(|| *self.spool.lock() = None),
+        }
+        Ok(Response::Done)
+    }
+
+    async fn put(
+        &self,
+        upload: &Upload,
+        timeout: Option<Duration>,
+        store_bytes: u64,
+    ) -> io::Result<()> {
+        let (name, content, root) = (upload.name(), upload.encode(), self.destination.directory());
+        // Retention writes an empty object to read the clock, and must be able to go on.
+        if let Some(root) = root.filter(|_| !content.is_empty()) {
+            block_in_place(|| self.check_headroom(root, store_bytes))?;
+        }
+        let put = self.destination.put(&name, content);
+        // A system call cannot be canceled, so a retry would only compete with it.
+        let Some(limit) = timeout.filter(|_| root.is_none()) else { return put.await };
+        let result = tokio::time::timeout(limit, put).await;
+        result.map_err(|_| io::Error::other(format!("an upload took longer than {limit:?}")))?
+    }
+
+    /// An archive on the member's own disk counts as full before the member would run out of space.
+    fn check_headroom(&self, root: &Path, store_bytes: u64) -> io::Result<()> {
+        let existing = root.ancestors().find(|path| path.exists()).unwrap_or(root);
+        if self.own_devices.contains(&existing.metadata()?.dev())
+            && !disk(measure(existing), store_bytes).has_space_for(0)
+        {
+            return Err(io::Error::other("the member needs the remaining space on this disk"));
+        }
+        Ok(())
+    }
+
+    fn save(&self, name: &str, content: &[u8]) -> io::Result<()> {
+        let path = self.data_dir.join(name);
+        replace_file(&path, &path.with_extension("new"), content)
+            .map_err(|error| io::Error::other(Error::file("write", &path, error)))
+    }
+
+    fn write_spool(&self, extent: Extent, upload: &Upload) -> io::Result<()> {
+        let mut spool = self.spool.lock();
+        let file = spool.take().map_or_else(|| create_unlinked(&self.data_dir.join(SPOOL)), Ok)?;
+        spool.insert(file).write_all_at(&upload.encode(), extent.offset)
+    }
+
+    fn read_spool(&self, extent: Extent) -> io::Result<Upload> {
+        let (spool, mut content) = (self.spool.lock(), vec![0; extent.len]);
+        spool.as_ref().ok_or(ErrorKind::NotFound)?.read_exact_at(&mut content, extent.offset)?;
+        extent.decode(&content.into()).ok_or_else(|| io::Error::other("it is corrupted"))
+    }
+}
+
+fn disk(space: DiskSpace, store_bytes: u64) -> Disk {
+    Disk { size: space.size, spare: space.left(store_bytes) }
+}
+
+fn create_unlinked(path: &Path) -> io::Result<File> {
+    remove_if_there(path)?;
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+    fs::remove_file(path).map(|()| file)
+}
