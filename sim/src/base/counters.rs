@@ -411,6 +411,14 @@ counters! {
     StreamStalls = "stream stalls",
     /// Bulk messages that arrived in several fragments.
     FragmentedMessages = "fragmented messages",
+    /// Segments that were read back from the backup's temporary file.
+    SegmentsSpooled = "segments spooled",
+    /// Bases that waited because of a crash loop.
+    BasesDelayed = "bases delayed",
+    /// Alerts about a generation that is missing from the archive.
+    GenerationsMissed = "generations missed",
+    /// Objects that a running copy of a data directory uploaded or deleted.
+    ArchiveCopyWrites = "archive writes by copies",
 }
 
 impl Counter {

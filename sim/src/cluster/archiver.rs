@@ -5,11 +5,16 @@
 
 use std::time::Duration;
 
-use quorate_core::archive::{Archiver, Config, Failed, Lane, Listed, Notice, Now, Output, Request};
+use bytes::Bytes;
+use quorate_core::archive::coordinator::{
+    Action, Coordinator, Event, Job, Response, Saved, Slot, Task,
+};
+use quorate_core::archive::{Config, Failed, Notice, Now, Request};
 use quorate_core::raft::Entry;
 use quorate_core::store::{AppliedStep, Values};
 use quorate_core::wal::Identity;
 
+use super::archive_faults::{self, ArchiveFaults};
 use super::hooks::Hooks;
 use super::symptoms::Symptom;
 use super::timeline::Phase;
@@ -23,6 +28,7 @@ use crate::env::bucket::{Bucket, Course, MAX_LATENESS, TIMEOUT, wall_clock};
 #[derive(Debug, Default)]
 pub struct Destination {
     pub bucket: Bucket,
+    pub faults: ArchiveFaults,
     pending: Vec<Pending>,
     requests: u64,
 }
@@ -31,19 +37,20 @@ pub struct Destination {
 struct Pending {
     member: usize,
     boot: u64,
-    lane: Lane,
-    request: Request,
+    slot: Slot,
+    task: Task,
     /// When it takes effect and when it returns, until each has happened.
     effect: Option<Micros>,
     response: Option<Micros>,
-    result: Result<Vec<Listed>, Failed>,
+    result: Result<Response, Failed>,
 }
 
 /// A process's archiver.
 #[derive(Debug)]
 pub struct Archiving {
-    pub archiver: Archiver,
+    pub archiver: Coordinator,
     values: Values,
+    spool: Vec<u8>,
 }
 
 /// What checkers observe of a member's archiver.
@@ -51,13 +58,13 @@ pub struct Archiving {
 pub enum ArchiveEvent<'a> {
     Created,
     Applied(&'a Entry),
-    Notice(Notice),
+    Logged(Event),
     /// A request is slow or fails, and returns at this time.
-    Disturbed(Lane, Micros),
+    Disturbed(Slot, Micros),
     /// A request takes effect, as of this time.
-    Effect(&'a Request, Micros),
+    Effect(&'a Task, Micros),
     /// The archiver learns that a request has succeeded.
-    Acknowledged(&'a Request),
+    Acknowledged(&'a Task),
     /// It has nothing more to do for now.
     Polled,
     /// The process exits after a graceful shutdown.
@@ -83,6 +90,11 @@ pub fn config(cluster: &Cluster, member: usize) -> Config {
     config.object_bytes = pick("object", [1 << 10, 4 << 10, 64 << 10]) as usize;
     config.chunk_bytes = pick("chunk", [200, 1000, 4000]) as usize;
     config.generation_bytes = pick("generation", [1 << 10, 8 << 10, 1 << 20]);
+    if cluster.plan.settings.archive_faults {
+        config.buffer_bytes = config.buffer_bytes.min(8 << 10);
+        (config.object_bytes, config.small_base_bytes) = (config.buffer_bytes / 8, 100);
+    }
+    config.spool_bytes = pick("spool", [1, 4, 64]) * config.buffer_bytes as u64;
     config
 }
 
@@ -97,6 +109,11 @@ pub fn now(cluster: &Cluster, member: usize) -> Now {
     Now { monotonic: Duration::from_micros(cluster.now), unix_ms: wall_clock(cluster.now, jumps) }
 }
 
+/// Returns what the destination's clock showed at the time `at`.
+pub fn destination_clock(cluster: &Cluster, at: Micros) -> u64 {
+    wall_clock(at, (!member_clocks_jump(cluster)).then(|| cluster.keyed_rng("jumps")))
+}
+
 /// Creates the archiver of a process that has not applied an entry yet.
 pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !is_enabled(cluster) {
@@ -105,10 +122,12 @@ pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let (config, now, values) =
         (config(cluster, member), now(cluster, member), values::new(cluster));
     let seed = cluster.keyed_rng("generations").of(member as u64).of(cluster.hosts[member].boots);
-    let record = cluster.hosts[member].data.generations.clone();
+    let data = &cluster.hosts[member].data;
+    let (record, state) = (data.generations.clone(), data.backup_state.clone());
+    let saved = Saved { record: record.as_deref(), state: state.as_deref() };
     let Some(running) = cluster.hosts[member].running() else { return };
-    let archiver = Archiver::new(config, seed.number(), record.as_deref(), &running.store, now);
-    running.archiving = Some(Box::new(Archiving { archiver, values }));
+    let archiver = Coordinator::new(config, seed.number(), saved, &running.store, now);
+    running.archiving = Some(Box::new(Archiving { archiver, values, spool: Vec::new() }));
     running.applier.reports_states = true;
     observe(cluster, hooks, member, ArchiveEvent::Created);
 }
@@ -142,31 +161,37 @@ pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 pub fn poll(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     while is_enabled(cluster) {
         take_effects(cluster, hooks);
+        archive_faults::inject(cluster, member);
         for pending in cluster.destination.pending.iter().filter(|it| it.member == member) {
             if pending.result.is_ok() && pending.response.is_some_and(|at| at <= cluster.now) {
-                let event = ArchiveEvent::Acknowledged(&pending.request);
+                let event = ArchiveEvent::Acknowledged(&pending.task);
                 if let Err(violation) = hooks.checker.on_archive(cluster, member, event) {
                     return cluster.fail(violation);
                 }
             }
         }
-        let now = now(cluster, member);
+        let (now, disk) = (now(cluster, member), archive_faults::disk(cluster, member));
+        let view = cluster.hosts[member].view().filter(|view| view.leader.is_some());
         let Some(running) = cluster.hosts[member].running() else { return };
-        let Some(Archiving { archiver, values }) = running.archiving.as_deref_mut() else { return };
+        let Some(Archiving { archiver, values, .. }) = running.archiving.as_deref_mut() else {
+            return;
+        };
         for pending in cluster.destination.pending.iter_mut().filter(|it| it.member == member) {
             if pending.response.take_if(|at| *at <= cluster.now).is_some() {
                 archiver.complete(
-                    pending.lane,
+                    pending.slot,
                     std::mem::replace(&mut pending.result, Err(Failed)),
                     now,
                 );
             }
         }
+        archiver.set_disk(disk);
+        archiver.set_commit_index(view.map(|view| view.commit), now);
         match backend_reads::step(|| archiver.poll(&running.store, values, now)) {
             Ok(None) => return observe(cluster, hooks, member, ArchiveEvent::Polled),
-            Ok(Some(Output::Yield)) => values.load(),
-            Ok(Some(Output::Request(lane, request))) => send(cluster, hooks, member, lane, request),
-            Ok(Some(Output::Notice(notice))) => log(cluster, hooks, member, notice),
+            Ok(Some(Action::Yield)) => values.load(),
+            Ok(Some(Action::Start(slot, task))) => send(cluster, hooks, member, slot, task),
+            Ok(Some(Action::Log(event))) => log(cluster, hooks, member, event),
             Err(error) => return backend_reads::exit(cluster, hooks, member, error),
         }
     }
@@ -180,52 +205,65 @@ fn observe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: Archi
     cluster.report(hooks.checker.on_archive(cluster, member, event));
 }
 
-fn log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, notice: Notice) {
-    cluster.log(format_args!("{} archiver: {notice}", Name(member)));
-    match notice {
-        Notice::Stalled(_) | Notice::NearQuota(_) | Notice::Replaced(_) => {
+fn log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: Event) {
+    cluster.log(format_args!("{} archiver: {event}", Name(member)));
+    match event {
+        Event::Notice(Notice::Stalled(_) | Notice::NearQuota(_) | Notice::Replaced(_)) => {
             cluster.out.count(Counter::BasesAbandoned);
         }
-        Notice::Overflowed(_) => cluster.out.count(Counter::ArchiveOverflows),
-        Notice::Started(..)
-        | Notice::Completed(_)
-        | Notice::Removed(_)
-        | Notice::Lost(_)
-        | Notice::RecordIgnored => {}
+        Event::Notice(Notice::Overflowed(_)) | Event::Discarded(..) => {
+            cluster.out.count(Counter::ArchiveOverflows);
+        }
+        Event::Delayed(_) => cluster.out.count(Counter::BasesDelayed),
+        Event::Missing(_) => cluster.out.count(Counter::GenerationsMissed),
+        Event::Notice(_)
+        | Event::Resumed
+        | Event::Returned(_)
+        | Event::Accepted(_)
+        | Event::StateIgnored => {}
     }
-    observe(cluster, hooks, member, ArchiveEvent::Notice(notice));
+    observe(cluster, hooks, member, ArchiveEvent::Logged(event));
 }
 
-fn send(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, lane: Lane, request: Request) {
+fn send(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, slot: Slot, task: Task) {
     cluster.destination.requests += 1;
-    let (host, now) = (&cluster.hosts[member], cluster.now);
-    let course = if lane == Lane::Record {
-        if host.full.is_empty() {
-            Course::INSTANT
-        } else {
-            cluster.out.symptoms.note(member, Symptom::NoSpace);
-            Course::REJECTED
-        }
-    } else if cluster.timeline.phase == Phase::Safety {
-        Course::draw(
-            cluster.keyed_rng("bucket").of(member as u64),
-            now,
-            cluster.destination.requests,
-        )
-    } else {
-        Course::INSTANT
-    };
+    let (mut course, now) = (draw_course(cluster, member, slot, &task), cluster.now);
+    if let Task::Request(_, Some(timeout)) = task {
+        course = course.canceled_after(timeout.as_micros() as Micros);
+    }
     cluster.destination.pending.push(Pending {
         member,
-        boot: host.boots,
-        lane,
-        request,
+        boot: cluster.hosts[member].boots,
+        slot,
+        task,
         effect: course.effect.map(|delay| now + delay),
         response: Some(now + course.response),
-        result: if course.succeeds { Ok(Vec::new()) } else { Err(Failed) },
+        result: if course.succeeds { Ok(Response::Done) } else { Err(Failed) },
     });
     if course != Course::INSTANT {
-        observe(cluster, hooks, member, ArchiveEvent::Disturbed(lane, now + course.response));
+        observe(cluster, hooks, member, ArchiveEvent::Disturbed(slot, now + course.response));
+    }
+}
+
+fn draw_course(cluster: &mut Cluster, member: usize, slot: Slot, task: &Task) -> Course {
+    let (rng, number) =
+        (cluster.keyed_rng("bucket").of(member as u64), cluster.destination.requests);
+    let has_faults = cluster.plan.settings.archive_faults;
+    if task.is_in_data_directory() && !cluster.hosts[member].full.is_empty() {
+        cluster.out.symptoms.note(member, Symptom::NoSpace);
+        Course::REJECTED
+    } else if task.is_in_data_directory() || cluster.timeline.phase != Phase::Safety {
+        Course::INSTANT
+    } else if slot == Slot::Job(Job::Spool) {
+        match rng.named("spool").of(number).below(100) {
+            0 if has_faults => Course::REJECTED,
+            1..5 => Course { effect: Some(0), response: TIMEOUT / 10, succeeds: true },
+            _ => Course::INSTANT,
+        }
+    } else if has_faults {
+        Course::draw_severe(rng, cluster.now, number)
+    } else {
+        Course::draw(rng, cluster.now, number)
     }
 }
 
@@ -239,7 +277,7 @@ fn take_effects(cluster: &mut Cluster, hooks: &mut Hooks) {
             pending.effect.take_if(|at| *at > cluster.now + MAX_LATENESS);
         }
         if let Some(at) = pending.effect.take_if(|at| *at <= cluster.now) {
-            observe(cluster, hooks, pending.member, ArchiveEvent::Effect(&pending.request, at));
+            observe(cluster, hooks, pending.member, ArchiveEvent::Effect(&pending.task, at));
             execute(cluster, pending, at);
         }
     }
@@ -248,25 +286,46 @@ fn take_effects(cluster: &mut Cluster, hooks: &mut Hooks) {
 }
 
 fn execute(cluster: &mut Cluster, pending: &mut Pending, at: Micros) {
-    let jumps = (!member_clocks_jump(cluster)).then(|| cluster.keyed_rng("jumps"));
-    let (bucket, member) = (&mut cluster.destination.bucket, Name(pending.member));
-    match &pending.request {
-        Request::Put(upload) => {
-            bucket.0.insert(upload.name(), (upload.encode(), wall_clock(at, jumps)));
+    let (modified, member) = (destination_clock(cluster, at), Name(pending.member));
+    let (bucket, data) = (&mut cluster.destination.bucket, &mut cluster.hosts[pending.member].data);
+    let mut response = Some(Response::Done);
+    match &pending.task {
+        Task::Request(Request::Put(upload), _) => {
+            bucket.0.insert(upload.name(), (upload.encode(), modified));
+            cluster.destination.faults.on_upload(pending.member, &upload.name());
             cluster.out.add(Counter::AmbiguousUploads, u64::from(pending.result.is_err()));
             cluster.log(format_args!("{member} archiver: puts {upload:?}"));
         }
-        Request::Delete(name) => {
+        Task::Request(Request::Delete(name), _) => {
             bucket.0.remove(name);
             cluster.log(format_args!("{member} archiver: deletes {name}"));
         }
-        Request::List(directory) => {
-            if let Ok(listing) = &mut pending.result {
-                *listing = bucket.list(&format!("{directory}/"));
-            }
+        Task::Request(Request::List(directory), _) => {
+            response = Some(Response::Listing(bucket.list(&format!("{directory}/"))));
         }
-        Request::SaveRecord(file) => {
-            cluster.hosts[pending.member].data.generations = Some(file.clone());
+        Task::PutReport(name, file) => {
+            drop(bucket.0.insert(name.clone(), (file.clone(), modified)));
         }
+        Task::Request(Request::SaveRecord(file), _) => data.generations = Some(file.clone()),
+        Task::SaveState(file) => data.backup_state = Some(file.clone()),
+        Task::SetMarker(exists) => data.has_backup_marker = *exists,
+        Task::CheckMarker => response = Some(Response::HasMarker(data.has_backup_marker)),
+        Task::WriteSpool(extent, upload) => {
+            let Some(Archiving { spool, .. }) = archiving(cluster, pending.member) else { return };
+            spool.resize(spool.len().max(extent.offset as usize + extent.len), 0);
+            spool[extent.offset as usize..][..extent.len].copy_from_slice(&upload.encode());
+        }
+        Task::ReadSpool(extent) => {
+            let Some(Archiving { spool, .. }) = archiving(cluster, pending.member) else { return };
+            let content = Bytes::copy_from_slice(&spool[extent.offset as usize..][..extent.len]);
+            response = extent.decode(&content).map(Response::Segment);
+            cluster.out.count(Counter::SegmentsSpooled);
+        }
+        Task::RemoveSpool => {
+            archiving(cluster, pending.member).into_iter().for_each(|it| it.spool.clear());
+        }
+    }
+    if pending.result.is_ok() {
+        pending.result = response.ok_or(Failed);
     }
 }

@@ -14,6 +14,7 @@ mod activities;
 pub mod admission;
 pub mod applied_history;
 mod applier;
+pub mod archive_faults;
 pub mod archiver;
 mod backend_reads;
 pub mod backups;

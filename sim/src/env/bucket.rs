@@ -25,7 +25,27 @@ const EPOCH: Micros = 1_800_000_000 * SECOND;
 #[derive(Debug, Default)]
 pub struct Bucket(pub BTreeMap<String, (Bytes, u64)>);
 
+/// Returns the ID of the generation that an object belongs to.
+pub fn generation_of(name: &str) -> &str {
+    name.split('/').nth(1).unwrap_or_default()
+}
+
+/// Returns the index of the last entry in an object.
+pub fn last_index(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.rsplit('-').nth(4)?, 16).ok()
+}
+
 impl Bucket {
+    /// Whether all parts of a generation's base exist.
+    pub fn has_base(&self, generation: &str) -> bool {
+        let prefix = format!("v1/{generation}/base/");
+        let parts = self.list(&prefix);
+        parts.last().is_some_and(|last| {
+            last.name.ends_with(".last")
+                && last.name.starts_with(&format!("{prefix}{:08x}", parts.len() - 1))
+        })
+    }
+
     pub fn list(&self, prefix: &str) -> Vec<Listed> {
         let objects = self.0.range(prefix.to_owned()..).take_while(|it| it.0.starts_with(prefix));
         let listed = objects.map(|(name, (bytes, modified))| Listed {
@@ -74,6 +94,32 @@ impl Course {
             2..=4 => slow,
             _ => Self::INSTANT,
         }
+    }
+
+    /// Also draws long outages, slow links, and single requests that hang on a good connection.
+    pub fn draw_severe(connection: Fate, now: Micros, request: u64) -> Self {
+        let rng = connection.named("severe").of(request);
+        match connection.named("condition").of(now / (2 * PERIOD)).below(8) {
+            0 | 1 => Self::REJECTED,
+            2 => {
+                let response = TIMEOUT / 5 + rng.below(TIMEOUT / 4 * 3);
+                Self { effect: Some(response), response, succeeds: true }
+            }
+            3 | 4 if rng.below(10) == 0 => {
+                Self { effect: Some(0), response: TIMEOUT, succeeds: false }
+            }
+            3 | 4 => Self::INSTANT,
+            _ => Self::draw(connection, now, request),
+        }
+    }
+
+    /// Returns the course of this request if it is canceled after `timeout`.
+    pub fn canceled_after(self, timeout: Micros) -> Self {
+        if self.response <= timeout {
+            return self;
+        }
+        let effect = self.effect.filter(|at| *at < timeout + MAX_LATENESS);
+        Self { effect, response: timeout, succeeds: false }
     }
 }
 

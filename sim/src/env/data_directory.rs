@@ -26,6 +26,9 @@ pub struct DataDirectory {
     pub store: DurableStore,
     /// The record of its backup generations.
     pub generations: Option<Bytes>,
+    /// The state of its backup, and the marker of a missing generation.
+    pub backup_state: Option<Bytes>,
+    pub has_backup_marker: bool,
 }
 
 /// A data directory, with the memory limits for loading its keyspace.

@@ -1,22 +1,24 @@
 //! Each gap in a member's archive has a cause that really happened to that member.
 //!
 //! Once a base is complete, every later revision must become restorable, until the buffer overflows,
-//! a snapshot skips entries, the process exits or the next base is complete. An overflow needs that
-//! many unacknowledged bytes, and an abandoned base the stall, snapshot or quota that it names.
+//! the spool is discarded, an object is lost, a snapshot skips entries, the process exits or the next
+//! base is complete. An overflow needs that many unacknowledged bytes and a spool that cannot take
+//! them, and an abandoned base the stall, snapshot or quota that it names.
 //! `archiving.rs` limits how long a gap lasts after its cause.
 
 use std::collections::BTreeMap;
 
+use quorate_core::archive::coordinator::{Event, Job, Slot, Task};
 use quorate_core::archive::{Config, Lane, Notice, Request};
 use quorate_core::store::Store;
 
-use super::archiving::{ENTRY_OVERHEAD, POLL_INTERVAL, last_index, needs_history_removed};
+use super::archiving::{ENTRY_OVERHEAD, POLL_INTERVAL, needs_history_removed};
 use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::archiver::{self, ArchiveEvent};
 use crate::cluster::checker::{Check, Checker};
-use crate::cluster::{Cluster, Name};
-use crate::env::bucket::TIMEOUT;
+use crate::cluster::{Cluster, Name, archive_faults};
+use crate::env::bucket::{TIMEOUT, generation_of, last_index};
 
 /// The time to retry a failed upload.
 const RETRY: Micros = TIMEOUT / 5;
@@ -36,6 +38,7 @@ struct Process {
     /// When each possible cause last existed.
     segments_disturbed: Micros,
     bases_disturbed: Micros,
+    spool_disturbed: Option<Micros>,
     installed: Option<Micros>,
     near_quota: Option<Micros>,
     /// Whether the last base was abandoned, so that the next one may wait.
@@ -81,7 +84,11 @@ impl Checker for ArchiveGaps {
         let store = cluster.hosts[member].store().filter(|_| archiver::is_enabled(cluster));
         let Some(store) = store else { return Ok(()) };
         let config = archiver::config(cluster, member);
-        let result = self.0.entry(member).or_default().observe(cluster, &config, store, event);
+        let process = self.0.entry(member).or_default();
+        if archive_faults::disk(cluster, member).spare == 0 {
+            process.spool_disturbed = process.spool_disturbed.max(Some(cluster.now));
+        }
+        let result = process.observe(cluster, &config, store, event);
         result.or_else(|what| Violation::of(Invariant::Backups, format!("{} {what}", Name(member))))
     }
 }
@@ -117,12 +124,29 @@ impl Process {
                 self.entries.insert(entry.index.0, applied);
                 self.position = position(store);
             }
-            ArchiveEvent::Disturbed(Lane::Log, until) => self.segments_disturbed = until,
-            ArchiveEvent::Disturbed(Lane::Base, until) => self.bases_disturbed = until,
-            ArchiveEvent::Acknowledged(Request::Put(upload)) => {
+            ArchiveEvent::Disturbed(Slot::Archiver(Lane::Log), until) => {
+                self.segments_disturbed = self.segments_disturbed.max(until);
+            }
+            ArchiveEvent::Disturbed(Slot::Archiver(Lane::Base), until) => {
+                self.bases_disturbed = until;
+            }
+            ArchiveEvent::Disturbed(Slot::Job(Job::Spool), until) => {
+                self.segments_disturbed = self.segments_disturbed.max(until);
+                self.spool_disturbed = Some(until + POLL_INTERVAL);
+            }
+            ArchiveEvent::Acknowledged(Task::Request(Request::Put(upload), _)) => {
                 self.acknowledge(cluster, &upload.name());
             }
-            ArchiveEvent::Notice(notice) => self.check_notice(notice, config, now)?,
+            ArchiveEvent::Logged(Event::Notice(notice)) => {
+                self.check_notice(notice, config, now)?;
+            }
+            ArchiveEvent::Logged(Event::Discarded(id, revision)) => {
+                if self.spool_disturbed < Some(self.polled) {
+                    return Err("discards its spool, although its disk is healthy".to_owned());
+                }
+                let discarded = self.generations.iter_mut().filter(|it| it.id == id.to_string());
+                discarded.for_each(|generation| generation.revisions.1 = Some(revision));
+            }
             ArchiveEvent::Polled => {
                 self.polled = now;
                 self.generations.iter_mut().for_each(|it| it.released = it.acknowledged);
@@ -133,6 +157,7 @@ impl Process {
                 }
             }
             ArchiveEvent::Disturbed(..)
+            | ArchiveEvent::Logged(_)
             | ArchiveEvent::Acknowledged(_)
             | ArchiveEvent::Effect(..)
             | ArchiveEvent::Stopped => {}
@@ -141,7 +166,7 @@ impl Process {
     }
 
     fn acknowledge(&mut self, cluster: &Cluster, name: &str) {
-        let found = self.generations.iter_mut().find(|it| name.split('/').nth(1) == Some(&it.id));
+        let found = self.generations.iter_mut().find(|it| generation_of(name) == it.id);
         let Some((generation, index)) = found.zip(last_index(name)) else { return };
         generation.acknowledged = generation.acknowledged.max(index);
         if name.ends_with(".last") {
@@ -173,6 +198,11 @@ impl Process {
                          bytes; expected more than its buffer of {limit}"
                     ));
                 }
+                if self.could_spool(bytes, config) {
+                    return Err(format!(
+                        "stops archiving after revision {revision}, although its spool has space"
+                    ));
+                }
             }
             Notice::Stalled(id) | Notice::NearQuota(id) | Notice::Replaced(id) => {
                 self.may_back_off = true;
@@ -181,9 +211,23 @@ impl Process {
                     return Err(format!("abandons the base of generation {id}, although {what}"));
                 }
             }
-            Notice::Lost(_) | Notice::Removed(_) | Notice::RecordIgnored => {}
+            Notice::Lost(id) => self.generations.retain(|it| it.id != id.to_string()),
+            Notice::Removed(_) | Notice::RecordIgnored => {}
         }
         Ok(())
+    }
+
+    /// Whether the spool worked, and the entries arrived slowly enough to be moved there.
+    fn could_spool(&self, bytes: usize, config: &Config) -> bool {
+        let recent = self.entries.values().rev().take_while(|entry| entry.at >= self.polled);
+        let burst: usize = recent.map(|entry| entry.bytes).sum();
+        let largest = self.entries.values().map(|entry| entry.bytes).max().unwrap_or(0);
+        // The segments that a generation is uploading and filling stay in memory.
+        let resident = self.generations.len() * (2 * config.object_bytes + largest);
+        let memory = resident.max(config.buffer_bytes / 2) + self.generations.len() * burst;
+        self.spool_disturbed < Some(self.polled)
+            && bytes as u64 <= config.spool_bytes / 2
+            && memory <= config.buffer_bytes
     }
 
     fn missing_cause(&self, notice: Notice, base: &Generation, now: Micros) -> Option<String> {

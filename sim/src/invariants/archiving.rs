@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use quorate_core::archive::coordinator::{Event, Job, Slot, Task};
 use quorate_core::archive::{CLOCK, Config, Lane, Notice, Request};
 use quorate_core::store::Store;
 
@@ -15,7 +16,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::archiver::{self, ArchiveEvent};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name};
-use crate::env::bucket::TIMEOUT;
+use crate::env::bucket::{TIMEOUT, generation_of, last_index};
 
 /// A member that polls less often than this is stalled, and need not keep up.
 pub const POLL_INTERVAL: Micros = 30 * MILLI;
@@ -42,6 +43,8 @@ struct Member {
     disturbed: Micros,
     /// When the last slow or failed request of retention returned. It delays only removals.
     retention_disturbed: Micros,
+    /// Whether its base waits. `archive_alerts.rs` checks the cause and the duration.
+    is_delayed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -72,10 +75,11 @@ impl Member {
         member: usize,
         event: ArchiveEvent,
     ) -> Result<(), String> {
+        let faults = &cluster.destination.faults;
         match event {
             ArchiveEvent::Created => {
                 self.unarchived.clear();
-                self.disturbed = cluster.now;
+                (self.disturbed, self.is_delayed) = (cluster.now, false);
                 let is_replaced = cluster.hosts[member].data.generations != self.record;
                 self.generations.iter_mut().for_each(|it| it.is_orphan |= is_replaced);
             }
@@ -83,28 +87,52 @@ impl Member {
                 self.unarchived.push_back((entry.index.0, cluster.now));
                 self.largest_entry = self.largest_entry.max(entry.command.len());
             }
-            ArchiveEvent::Notice(Notice::Started(id, _)) => {
+            ArchiveEvent::Logged(Event::Notice(Notice::Started(id, _))) => {
+                self.is_delayed = false;
                 self.generations.push(Generation { id: id.to_string(), ..Generation::default() });
             }
-            ArchiveEvent::Notice(notice @ (Notice::Lost(_) | Notice::RecordIgnored)) => {
+            ArchiveEvent::Logged(Event::Delayed(_)) => self.is_delayed = true,
+            ArchiveEvent::Logged(Event::Resumed) => self.is_delayed = false,
+            ArchiveEvent::Logged(Event::Returned(_)) => {
+                self.retention_disturbed = self.retention_disturbed.max(cluster.now);
+            }
+            ArchiveEvent::Logged(Event::Notice(Notice::Lost(id)))
+                if faults.has_tampered_with(&id) =>
+            {
+                self.disturbed = self.disturbed.max(cluster.now);
+            }
+            ArchiveEvent::Logged(Event::Notice(
+                notice @ (Notice::Lost(_) | Notice::RecordIgnored),
+            )) => {
                 return Err(format!("reports a fault that did not happen: {notice}"));
             }
-            ArchiveEvent::Disturbed(Lane::Retention, until) => {
+            ArchiveEvent::Disturbed(Slot::Archiver(Lane::Retention), until) => {
                 self.retention_disturbed = until.max(self.retention_disturbed);
             }
-            ArchiveEvent::Disturbed(lane, until) => {
+            ArchiveEvent::Disturbed(Slot::Job(Job::Spool), until) => {
+                self.disturbed = self.disturbed.max(until);
+            }
+            ArchiveEvent::Disturbed(Slot::Archiver(lane), until) => {
                 self.disturbed = self.disturbed.max(until);
                 self.generations.iter_mut().for_each(|it| it.is_orphan |= lane == Lane::Record);
             }
-            ArchiveEvent::Effect(Request::Put(upload), at) if upload.name() != CLOCK => {
+            ArchiveEvent::Effect(Task::Request(Request::Put(upload), _), at)
+                if upload.name() != CLOCK =>
+            {
                 let stored = cluster.destination.bucket.0.get(&upload.name());
-                if stored.is_some_and(|(bytes, _)| *bytes != upload.encode()) {
+                if stored.is_some_and(|(bytes, _)| *bytes != upload.encode())
+                    && !faults.has_tampered_with(&generation_of(&upload.name()))
+                {
                     return Err(format!("changes the content of {upload:?}"));
                 }
                 self.put(cluster, upload.name(), at)?;
             }
-            ArchiveEvent::Effect(Request::Delete(name), _) => self.delete(cluster, member, name)?,
-            ArchiveEvent::Effect(Request::SaveRecord(file), _) => self.record = Some(file.clone()),
+            ArchiveEvent::Effect(Task::Request(Request::Delete(name), _), _) => {
+                self.delete(cluster, member, name)?;
+            }
+            ArchiveEvent::Effect(Task::Request(Request::SaveRecord(file), _), _) => {
+                self.record = Some(file.clone());
+            }
             ArchiveEvent::Polled => self.check_bounds(cluster, member)?,
             ArchiveEvent::Stopped => {
                 if let Some((index, _)) = self.unarchived.front()
@@ -113,14 +141,16 @@ impl Member {
                     return Err(format!("shuts down without archiving entry {index}"));
                 }
             }
-            ArchiveEvent::Notice(_) | ArchiveEvent::Effect(..) | ArchiveEvent::Acknowledged(_) => {}
+            ArchiveEvent::Logged(_)
+            | ArchiveEvent::Disturbed(..)
+            | ArchiveEvent::Effect(..)
+            | ArchiveEvent::Acknowledged(_) => {}
         }
         Ok(())
     }
 
     fn position(&self, name: &str) -> Result<usize, String> {
-        let position =
-            self.generations.iter().rposition(|it| name.split('/').nth(1) == Some(&it.id));
+        let position = self.generations.iter().rposition(|it| generation_of(name) == it.id);
         position.ok_or_else(|| format!("touches {name}, which another member created"))
     }
 
@@ -146,7 +176,14 @@ impl Member {
         if generation.completed.is_none() {
             return Ok(());
         }
-        if let Some((next, _)) = generation.objects.range(name.to_owned()..).next() {
+        let archiver::Destination { bucket, faults, .. } = &cluster.destination;
+        let is_tampered = faults.has_tampered_with(&generation.id);
+        if is_tampered && !bucket.has_base(&generation.id) {
+            return Ok(());
+        }
+        if let Some((next, _)) = generation.objects.range(name.to_owned()..).next()
+            && !is_tampered
+        {
             return Err(format!("deletes {name}, which {next} needs"));
         }
         let window = archiver::config(cluster, member).retention.as_micros() as Micros;
@@ -157,7 +194,7 @@ impl Member {
                 Span(window)
             ));
         }
-        if last_restorable(later) < Some(index) {
+        if last_restorable(later) < Some(index) && !is_tampered {
             return Err(format!("deletes {name}, but no later generation reaches entry {index}"));
         }
         if name.ends_with(".last") {
@@ -182,6 +219,10 @@ impl Member {
             ));
         }
 
+        if status.spooled_bytes > config.spool_bytes {
+            return Err(format!("spools {} bytes, beyond its limit", status.spooled_bytes));
+        }
+
         let archived = last_restorable(&self.generations);
         while self.unarchived.pop_front_if(|(index, _)| Some(*index) <= archived).is_some() {}
         let lag = status.unarchived_age.as_micros() as Micros;
@@ -192,7 +233,10 @@ impl Member {
             ));
         }
 
-        if now > self.polled + POLL_INTERVAL || needs_history_removed(&config, store) {
+        if now > self.polled + POLL_INTERVAL
+            || needs_history_removed(&config, store)
+            || self.is_delayed
+        {
             self.disturbed = self.disturbed.max(now);
         }
         self.polled = now;
@@ -200,19 +244,18 @@ impl Member {
             return Err(format!("lags by {}, although the destination keeps up", Span(lag)));
         }
 
-        let is_garbage =
-            |it: &&Generation| it.completed.is_none() && !it.is_orphan && !it.objects.is_empty();
+        let is_garbage = |it: &&Generation| {
+            it.completed.is_none()
+                && !it.is_orphan
+                && !it.objects.is_empty()
+                && !cluster.destination.faults.has_tampered_with(&it.id)
+        };
         let is_overdue = now > self.disturbed.max(self.retention_disturbed) + CLEANUP;
         match self.generations.iter().find(is_garbage).filter(|_| is_overdue) {
             Some(garbage) => Err(format!("never removes the abandoned generation {}", garbage.id)),
             None => Ok(()),
         }
     }
-}
-
-/// Returns the index of the last entry in an object.
-pub fn last_index(name: &str) -> Option<u64> {
-    u64::from_str_radix(name.rsplit('-').nth(4)?, 16).ok()
 }
 
 /// Whether a store is near its quota, and a compaction can free space.

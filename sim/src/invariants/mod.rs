@@ -12,6 +12,7 @@
 //! Raft's safety properties are checked by [`crate::invariants::raft`], client histories by [`crate::invariants::history`],
 //! and progress by [`crate::invariants::liveness`].
 
+mod archive_alerts;
 mod archive_gaps;
 mod archiving;
 mod availability;
@@ -100,6 +101,7 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(power_loss::PowerLoss::default())
         .and(restore::Restore)
         .and(archiving::Archiving::default())
+        .and(archive_alerts::ArchiveAlerts::default())
         .and(archive_gaps::ArchiveGaps::default())
         .and(join_quorum::JoinQuorum::default())
         .and(bounded_queues::BoundedQueues)

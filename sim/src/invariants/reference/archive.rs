@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_core::api::etcdserverpb::{Member, RangeRequest};
-use quorate_core::archive::{Catalog, Generation, Mark, RestoreError, Restorer, Target, Warning};
+use quorate_core::archive::{
+    Catalog, Generation, GenerationId, Mark, RestoreError, Restorer, Target, Warning,
+};
 use quorate_core::feature::FeatureLevel;
 use quorate_core::store::{Auth, Span, Step, Store};
 use quorate_core::types::{Index, LeaseId, Seconds};
@@ -91,10 +93,12 @@ impl Restores {
     fn check(&self, cluster: &Cluster, keys: &Keys) -> Result<(), String> {
         let mut bucket = &cluster.destination.bucket;
         let catalog = Catalog::new(bucket.list(""));
-        if let Some(defect) = catalog.generations().iter().find_map(Generation::defect) {
+        let is_tampered = |id: GenerationId| cluster.destination.faults.has_tampered_with(&id);
+        let intact = catalog.generations().iter().filter(|it| !is_tampered(it.id()));
+        if let Some(defect) = intact.clone().find_map(Generation::defect) {
             return Err(format!("in the archive, {defect}"));
         }
-        let ranges: Vec<_> = catalog.generations().iter().filter_map(Generation::range).collect();
+        let ranges: Vec<_> = intact.clone().filter_map(Generation::range).collect();
         if ranges.is_empty() {
             return Ok(());
         }
@@ -112,33 +116,55 @@ impl Restores {
             restorer.v2_limits = v2_expiry::v2_limits(cluster);
             restorer.restore(target)
         };
-        let (restored, ranges) = match (restore(catalog.clone()), target) {
-            // Across a gap, a stale member can look like a fork, and a time can lack entries.
-            (Err(RestoreError::Ambiguous(_)), _)
-            | (Err(RestoreError::OutOfReach { defect: None, .. }), Target::Time(_))
-                if has_gap(&ranges) =>
-            {
-                let chosen =
-                    catalog.generations().iter().find(|it| it.range() == Some((base, end)));
-                let only = chosen.map(Generation::id).and_then(|id| catalog.only(id));
-                (restore(only.expect("the range has a generation")), vec![(base, end)])
+        let result = restore(catalog.clone());
+        // Without its base, a lagging member's generation may be any member's.
+        let may_go_backward = |id: GenerationId| {
+            cluster.destination.faults.rewound.contains(&id.to_string())
+                || catalog.generations().iter().any(|it| it.id() == id && it.identity().is_none())
+        };
+        let needs_generation = match (&result, target) {
+            (Err(RestoreError::Ambiguous(choices)), _) => {
+                choices.iter().any(|(id, _)| may_go_backward(*id))
+                    && (has_gap(&ranges) || choices.iter().any(|(id, _)| is_tampered(*id)))
             }
-            (result, _) => (result, ranges),
+            (Err(RestoreError::OnlyFork(defect, id)), _) => {
+                may_go_backward(defect.generation) || may_go_backward(*id)
+            }
+            (Err(RestoreError::OutOfReach { defect: Some(defect), .. }), _) => {
+                is_tampered(defect.generation) && !matches!(target, Target::Revision(_))
+            }
+            // A time can lack entries across a gap.
+            (Err(RestoreError::OutOfReach { .. }), Target::Time(_)) => has_gap(&ranges),
+            _ => false,
+        };
+        let (restored, ranges) = if needs_generation {
+            let chosen = intact.clone().find(|it| it.range() == Some((base, end)));
+            let only = chosen.and_then(|it| catalog.clone().only(it.id()));
+            (restore(only.expect("the range has a generation")), vec![(base, end)])
+        } else {
+            (result, ranges)
         };
         let restored = restored.map_err(|error| format!("restoring {target:?} fails: {error}"))?;
-        let defect = restored.warnings.iter().find(|it| matches!(it, Warning::Defect(_)));
+        let defect = restored
+            .warnings
+            .iter()
+            .find(|it| matches!(it, Warning::Defect(it) if !is_tampered(it.generation)));
         if let Some(defect) = defect {
             return Err(format!("in the archive, {defect}"));
         }
         cluster.out.tally(Counter::ArchiveRestores, 1);
         let index = restored.store.applied().index;
         let is_target = match target {
-            Target::Latest => ranges.iter().map(|(_, end)| end.id.index).max() == Some(index),
-            Target::Revision(revision) => self.last_with(revision, &ranges) == Some(index),
+            Target::Latest => ranges.iter().map(|(_, end)| end.id.index).max() <= Some(index),
+            Target::Revision(revision) => {
+                restored.store.revision() == revision
+                    && self.last_with(revision, &ranges) <= Some(index)
+            }
             Target::Time(at) => {
                 let existed =
                     self.states.get(&index).is_some_and(|it| wall_clock(it.1, None) <= at);
-                index >= base.id.index && (existed || archiver::member_clocks_jump(cluster))
+                (index >= base.id.index || is_outvoted(&catalog, &restored.store, at))
+                    && (existed || archiver::member_clocks_jump(cluster))
             }
         };
         let result = if is_target {
@@ -179,6 +205,22 @@ impl Restores {
         }
         Ok(())
     }
+}
+
+/// Whether a majority of the voters can have dated the entry after `store` later than `unix_ms`.
+fn is_outvoted(catalog: &Catalog, store: &Store, unix_ms: u64) -> bool {
+    let is_running = |generation: &&Generation| {
+        let mut times = generation.objects().filter_map(|it| last_time(&it.listed.name));
+        times.next() <= Some(unix_ms) && times.next_back() > Some(unix_ms)
+    };
+    let running = catalog.generations().iter().filter(is_running).filter_map(Generation::identity);
+    let members: BTreeSet<_> = running.map(|identity| identity.member).collect();
+    store.configuration().is_quorum(|voter| members.contains(&voter))
+}
+
+/// Returns the time of the last entry in an object.
+fn last_time(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.rsplit('-').nth(1)?, 16).ok()
 }
 
 fn between(rng: Fate, low: i64, high: i64) -> i64 {

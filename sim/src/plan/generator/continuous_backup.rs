@@ -1,7 +1,8 @@
 //! Adds continuous backup to some plans. Their crashes and snapshots then also hit the archiver.
 
 use crate::base::fate::Fate;
-use crate::plan::types::Plan;
+use crate::base::time::MILLI;
+use crate::plan::types::{FaultKind, Plan, Target, Trigger};
 
 /// The share of plans, per million.
 const SHARE_PPM: u32 = 80_000;
@@ -13,6 +14,23 @@ impl Plan {
         let rng = Fate::new(self.settings.seed, "continuous backup").of(KEY);
         self.settings.continuous_backup =
             cfg!(not(target_family = "wasm")) && rng.happens(SHARE_PPM);
+        self
+    }
+
+    /// Adds the archive's own faults to most of those plans, and a crash loop to those that
+    /// already crash members.
+    pub(super) fn with_archive_faults(mut self) -> Self {
+        let rng = Fate::new(self.settings.seed, "archive faults");
+        self.settings.archive_faults = self.settings.continuous_backup && rng.below(4) > 0;
+        let crashes = self.faults.iter().any(|fault| matches!(fault.what, FaultKind::Crash(_)));
+        if self.settings.archive_faults && crashes {
+            let (duration, period) =
+                (self.settings.duration, rng.named("period").below(400 * MILLI));
+            let starts = (0..5).map(|nth| duration / 4 + nth * (200 * MILLI + period));
+            for at in starts.filter(|at| *at < duration) {
+                self.add_fault(Trigger::At(at), 60 * MILLI, FaultKind::Crash(Target::Member(1)));
+            }
+        }
         self
     }
 }

@@ -25,5 +25,6 @@ impl Plan {
             .with_thin_links(density)
             .with_slow_leaders(density)
             .with_stalled_clients(density)
+            .with_archive_faults()
     }
 }

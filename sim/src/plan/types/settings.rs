@@ -323,6 +323,9 @@ settings! {
         /// Members archive to an unreliable object store, from which revisions are restored and
         /// checked. Not available in the playground.
         continuous_backup: bool = false, Switch;
+        /// With `continuous-backup`: objects are lost or corrupted, uploads hang or crawl, outages
+        /// are long, disks fill up, and copies of data directories archive too.
+        archive_faults: bool = false, Switch;
         /// With some seeds, automatic compaction retains a number of revisions instead of a time.
         revision_retention: bool = false, Switch;
         /// Members run mixed etcd versions, and an operator requests a downgrade this often; `0s`
