@@ -193,7 +193,7 @@ fn links_are_followed_and_an_unreadable_object_is_replaced() {
 }
 
 #[tokio::test]
-async fn an_outage_leaves_a_gap_instead_of_using_more_memory() {
+async fn an_outage_uses_a_file_instead_of_more_memory() {
     let archive = Archive::local();
     let member = archive.run_member(&["--value-cache-bytes=1000000"]);
     archived(&member, "put a 1");
@@ -203,10 +203,11 @@ async fn an_outage_leaves_a_gap_instead_of_using_more_memory() {
     let (client, value) = (member.client().await, "v".repeat(1 << 20));
     for n in 0..48 {
         client.put(&(n % 4).to_string(), &value).await.unwrap();
+        wait("the spool", || (metric(&member, "buffered_bytes") < 24e6).then_some(()));
     }
     ctl(&member, "compaction --physical 50");
     wait_for_log(&member, "Not a directory");
-    assert!(metric(&member, "buffered_bytes") < f64::from(36 << 20));
+    assert!(metric(&member, "spooled_bytes") > 24e6);
     assert!(metric(&member, "unarchived_age_seconds") > 0.0);
     // One rename ends the outage, so that the member never finds the path free.
     let link = archive.scratch.path().join("link");
@@ -214,8 +215,7 @@ async fn an_outage_leaves_a_gap_instead_of_using_more_memory() {
     fs::rename(link, &archive.url).unwrap();
     wait_archived(&member);
     assert!(metric(&member, "failures_total") > 0.0);
-    assert_contains(&archive.utl(0, "list"), " to 49, between");
-    assert_contains(&archive.utl(1, "export x --revision 45"), "the next is 50");
+    assert_contains(&archive.utl(0, "export x --revision 45"), "at revision 45,");
     assert!(archive.restore("").client().await.all().await == client.all().await);
 }
 

@@ -1,4 +1,4 @@
-//! The files that protect a backup from crash loops, outages and unmounted volumes.
+//! The files that protect a backup from crash loops and unmounted volumes.
 
 use std::fs;
 
@@ -35,26 +35,6 @@ fn a_crash_loop_delays_the_base_until_a_graceful_shutdown() {
     assert_eq!((archive.generations().len(), metric(&member, "archived_revision")), (4, 0.0));
     member.stop("TERM");
     assert_contains(&archive.utl(0, "export out.db"), "at revision 4,");
-}
-
-#[test]
-#[cfg(target_os = "linux")]
-fn entries_beyond_the_buffer_wait_in_a_file() {
-    let archive = Archive::local();
-    let member = archive.run_member(&[]);
-    ctl(&member, "put a 1");
-    wait_archived(&member);
-    let moved = archive.scratch.path().join("moved");
-    fs::rename(&archive.url, &moved).unwrap();
-    fs::write(&archive.url, "").unwrap();
-    put_megabytes(&member, 45);
-    assert!(metric(&member, "spooled_bytes") > 10e6);
-    let (cwd, exchange) = (rustix::fs::CWD, rustix::fs::RenameFlags::EXCHANGE);
-    rustix::fs::renameat_with(cwd, &moved, cwd, &archive.url, exchange).unwrap();
-    wait_archived(&member);
-    assert_eq!(archive.generations()[0]["last"]["revision"], 47);
-    assert_eq!(metric(&member, "spooled_bytes") + metric(&member, "skipped_revisions_total"), 0.0);
-    archive.utl(0, "verify");
 }
 
 #[test]
