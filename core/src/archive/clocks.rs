@@ -1,7 +1,7 @@
 //! Compares the members' dates of entries, so that one slow clock cannot add writes to a time.
 //!
 //! An entry is left out if a majority of the voters date it after the requested time. Only a
-//! generation that began before that time is evidence, because a restart dates old entries anew.
+//! generation that began before it is evidence, because a restart gives old entries new dates.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
