@@ -77,7 +77,22 @@ restart() {
   say "m$1 runs $([[ $2 == "$OLD" ]] && echo "the old version" || echo "the new version"); $(cat "$DIR/acknowledged") writes so far"
 }
 
+# The old release's tools must work on an archive that both releases have written.
+check_archive() {
+  local tool
+  "$OLD" utl archive verify "$ETCD_BACKUP_URL" >/dev/null
+  "$OLD" utl archive prune "$ETCD_BACKUP_URL" --retention 1s --yes
+  for tool in "$OLD" "$QUORATE"; do
+    "$tool" utl archive export "$ETCD_BACKUP_URL" "$DIR/export.db" >/dev/null
+    "$tool" utl snapshot status "$DIR/export.db" -w json | grep -q "\"revision\":$REVISION," ||
+      fail "$tool does not export revision $REVISION"
+    rm "$DIR/export.db"
+  done
+  say "the old version verifies, prunes and exports the archive"
+}
+
 check_ports
+if "$OLD" utl archive --help >/dev/null 2>&1; then export ETCD_BACKUP_URL=$DIR/archive; fi
 say "upgrading from $OLD"
 start_cluster
 write_on &
@@ -101,5 +116,7 @@ done
 say "all $LAST writes are on every member"
 await "${CTL[@]}" --endpoints "$(clients 1 2 3)" member add m4 --learner --peer-urls="http://$(peer 4)"
 say "members can be changed"
+REVISION=$("${CTL[@]}" --endpoints "$(client 1)" put last 1 -w fields | sed -n 's/^"Revision" : //p')
 stop_all
+[[ -z ${ETCD_BACKUP_URL:-} ]] || check_archive
 say "done"

@@ -22,7 +22,8 @@ use crate::types::Index;
 
 /// The number of changes per step of removing compacted history.
 const SWEEP_BUDGET: usize = 10_000;
-/// After this many unusable segments in a row, a replay prefers another generation.
+/// A replay prefers another generation at its first unusable segment, because each may take minutes
+/// to time out. Planning is costly too, so later changes need this many failures in a row.
 const MAX_FAILURES: usize = 3;
 
 /// The positions of the chains that lead to a state, each with the last index to take from it.
@@ -47,6 +48,7 @@ pub(super) struct Replay<'a> {
     planned: VecDeque<(&'a Object, Index)>,
     entries: VecDeque<(&'a Object, Item)>,
     failures: usize,
+    max_failures: usize,
 }
 
 impl<'a> Replay<'a> {
@@ -75,7 +77,7 @@ impl<'a> Replay<'a> {
         let Ok(mut store) = store else { return Ok(None) };
         store.keep_v2_events(objects.v2_limits);
         let (generation, entries) = (generation.id(), VecDeque::new());
-        Ok(Some(Self { store, mark, generation, planned, entries, failures: 0 }))
+        Ok(Some(Self { store, mark, generation, planned, entries, failures: 0, max_failures: 1 }))
     }
 
     /// Applies the next entry. With an empty route, it uses only the generation of the base.
@@ -100,7 +102,8 @@ impl<'a> Replay<'a> {
                 self.planned.pop_front();
                 let is_usable = self.enqueue(segment, until, objects)?;
                 self.failures = if is_usable { 0 } else { self.failures + 1 };
-                if self.failures >= MAX_FAILURES {
+                if self.failures >= self.max_failures {
+                    (self.failures, self.max_failures) = (0, MAX_FAILURES);
                     self.planned.clear();
                 }
                 continue;

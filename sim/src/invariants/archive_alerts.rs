@@ -113,6 +113,12 @@ impl Member {
             Event::Accepted(id) if cluster.hosts[member].data.has_backup_marker => {
                 return Err(format!("gives up generation {id} without the operator"));
             }
+            Event::Returned(id)
+                if self.missing.as_ref().is_some_and(|missing| *missing != id.to_string())
+                    && !self.has_outdated_files =>
+            {
+                return Err(format!("ends its alert for {id}, but misses another generation"));
+            }
             Event::StateIgnored => return Err("rejects its intact state file".to_owned()),
             Event::Delayed(_) => process.is_delayed = true,
             Event::Resumed => process.is_delayed = false,

@@ -162,6 +162,7 @@ impl Coordinator {
             Output::Yield => Action::Yield,
             Output::Notice(notice) => {
                 if let Notice::Started(id, _) = notice {
+                    self.presence.base_started = now.monotonic;
                     self.crash_loop.on_started(id, &mut self.cx, now);
                 } else if let Notice::Completed(_) = notice {
                     self.presence.on_completed(&mut self.cx, now);

@@ -29,6 +29,7 @@ pub(super) struct Presence {
     next_warning: Duration,
     /// A volume that is mounted again hides the running generation. That raises no second alert.
     quiet_until: Duration,
+    pub base_started: Duration,
 }
 
 impl Presence {
@@ -48,6 +49,10 @@ impl Presence {
 
     /// Looks for the previous generation again, because the volume may have gone since startup.
     pub fn on_completed(&mut self, cx: &mut Context, now: Now) {
+        // While its base was delayed, `prune` may have taken the generation for an abandoned one.
+        if now.monotonic > self.base_started + cx.minute() / 60 {
+            cx.archiver.retention.request_audit();
+        }
         if let Some(previous) = self.confirmed.take() {
             self.on_lost(previous, cx, now);
         }

@@ -236,3 +236,23 @@ fn many_forks_are_a_linear_number_of_pairs() {
     let bucket = &mut crash_loop(100, 0, |n| Action::Put(put("a", &n.to_string())));
     assert!((100..=1600).contains(&forks(bucket)));
 }
+
+#[test]
+fn a_restore_leaves_a_generation_at_its_first_unreadable_segment() {
+    let intact = &mut Bucket::default();
+    for _ in 0..2 {
+        Member::new(intact, tiny_objects()).write(intact, "abcdef");
+    }
+    let reads = |bucket: &mut Bucket| {
+        let (catalog, mut counter) = (bucket.catalog(), Counter(bucket, 0, 0));
+        let restored = Restorer::new(catalog, &mut counter).restore(Target::Latest).unwrap();
+        assert_eq!(restored.store.keys(), 6);
+        counter.1
+    };
+    let worst = names(intact).into_iter().map(|names| {
+        let bucket = &mut intact.clone();
+        names.iter().filter(|it| it.contains("/log/")).for_each(|name| corrupt(bucket, name));
+        reads(bucket)
+    });
+    assert_eq!(worst.max(), Some(reads(intact) + 1));
+}

@@ -4,7 +4,7 @@
 //! encryption. Messages never quote a value.
 
 use std::collections::HashMap;
-use std::fs::File;
+use std::fs::{self, File};
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -141,6 +141,9 @@ impl Variables {
         for name in [WEB_TOKEN, CONTAINER_TOKEN] {
             self.warn_unless(name, |path| File::open(path).is_ok(), "must name a readable file");
         }
+        // The library copies the file into a header.
+        let is_one_line = |path: &str| !fs::read(path).is_ok_and(|token| token.contains(&b'\n'));
+        self.warn_unless(CONTAINER_TOKEN, is_one_line, "must name a file without a newline");
     }
 
     fn check_encryption(&mut self) {

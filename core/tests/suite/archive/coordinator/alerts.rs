@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use quorate_core::archive::{Config, Report, Reports};
+use quorate_core::archive::{Config, Report, Reports, Target};
 
 use super::Machine;
 use crate::archive::{HOUR, IDENTITY, config};
@@ -164,4 +164,19 @@ fn the_alert_outlasts_a_corrupted_state_file() {
     machine.state = Some(Vec::new().into());
     machine.crash();
     assert_alert(&mut machine, true);
+}
+
+#[test]
+fn segments_that_were_pruned_during_a_stalled_base_are_replaced_at_once() {
+    let mut machine = Machine::new(config());
+    machine.bucket.rejected = Some("/base/".into());
+    machine.crash();
+    machine.write(1, 1);
+    machine.wait(4);
+    let objects = machine.bucket.objects.len();
+    machine.bucket.objects.retain(|name, _| !name.contains("/log/"));
+    assert_eq!(machine.bucket.objects.len(), objects - 1);
+    machine.bucket.rejected = None;
+    machine.wait(20);
+    assert_eq!(machine.bucket.revision(Target::Latest), Ok(2));
 }
