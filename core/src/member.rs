@@ -26,6 +26,7 @@
 mod actor;
 mod admission;
 mod batching;
+mod config;
 mod disks;
 mod forwards;
 mod inbox;
@@ -47,16 +48,17 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::api::Unavailable;
-use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::raft::{self, Bounds, Envelope, Message, Raft, Reader, Start, View};
 use crate::request::{Request, publishes};
-use crate::types::{ClusterId, LogId, NodeId, RequestId, Seconds, Term, Ticks};
+use crate::types::{LogId, NodeId, RequestId, Term, Ticks};
 
 pub use actor::{Consensus, Round, install};
 use admission::Admission;
 pub use admission::FORWARDS;
 pub use batching::{Batcher, Urgency, Wait};
+pub use config::Config;
+pub(crate) use config::request_timeout;
 use disks::DiskMonitor;
 pub use disks::{DiskOutput, DiskReport, RESUME_BYTES, SpaceState};
 pub(crate) use inbox::load;
@@ -80,39 +82,6 @@ const MAX_UNAPPLIED: u64 = 5000;
 const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
 /// The retry interval for requests to the leader. ReadIndex retries start sooner (KV-21).
 pub(crate) const RETRY_INTERVAL: Ticks = Ticks::from_millis(500);
-
-/// A member's identity, timing and limits.
-#[derive(Clone, Copy, Debug)]
-pub struct Config {
-    /// The member.
-    pub id: NodeId,
-    /// Its cluster.
-    pub cluster: ClusterId,
-    /// Identifies this run of the member's process: not 0, and never used before.
-    pub boot: u64,
-    /// The heartbeat interval.
-    pub heartbeat: Ticks,
-    /// The election timeout, randomized up to twice this value.
-    pub election: Ticks,
-    /// The number of entries to accumulate before the log is compacted.
-    pub discard_batch: u64,
-    /// The lease checkpoint interval. Leases with less time remaining are not checkpointed (LE-14).
-    pub lease_checkpoint: Ticks,
-    /// The number of applied entries retained for lagging followers.
-    pub kept_tail: u64,
-    /// The maximum bytes of commands in flight to one peer. A single append is always allowed.
-    pub window: usize,
-    /// The bytes of log retained for a peer that receives a snapshot or catches up after one. A
-    /// larger snapshot raises the limit to its own size.
-    pub retention: usize,
-    /// The number of forwarded request IDs per peer that a leader remembers for deduplication
-    /// ([`FORWARDS`]). Older requests are no longer admitted.
-    pub forwards: usize,
-    /// The seed for randomized timeouts.
-    pub seed: u64,
-    /// Ignored; see [`mod@crate::planted`].
-    pub planted: Option<Bug>,
-}
 
 /// One cluster member.
 #[derive(Clone, Debug)]
@@ -145,26 +114,6 @@ pub struct Member {
     /// The pending `CatchUp` request.
     catching_up: Option<u64>,
     replies: Vec<Output>,
-}
-
-pub(crate) fn request_timeout(election: Ticks) -> Ticks {
-    Ticks(Ticks::from_millis(5000).0 + 2 * election.0)
-}
-
-impl Config {
-    /// Returns the request timeout: 5 s plus two election timeouts (KV-36).
-    #[must_use]
-    pub fn request_timeout(&self) -> Ticks {
-        request_timeout(self.election)
-    }
-
-    /// Returns the minimum lease TTL: 1.5 election timeouts, because a shorter lease could expire
-    /// before a new leader starts renewing it (LE-2).
-    #[must_use]
-    pub fn lease_floor(&self) -> Seconds {
-        let ticks = (3 * self.election.0).div_ceil(2);
-        Seconds(ticks.div_ceil(Ticks::from_millis(1000).0).cast_signed())
-    }
 }
 
 impl Member {
