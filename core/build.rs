@@ -1,7 +1,14 @@
 //! Compiles the `.proto` files with protox, so that no `protoc` is needed on any machine.
 
-const FILES: [&str; 6] =
-    ["kv.proto", "auth.proto", "rpc.proto", "lock.proto", "election.proto", "log.proto"];
+const FILES: [&str; 7] = [
+    "kv.proto",
+    "auth.proto",
+    "rpc.proto",
+    "lock.proto",
+    "election.proto",
+    "log.proto",
+    "diagnosis.proto",
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");

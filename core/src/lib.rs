@@ -24,7 +24,7 @@
 //! - Requests: [`router`], [`lock`] (locks and elections), [`limits`] (admission control).
 //! - Others: [`maintenance`] (background tasks), [`snapshotter`] (snapshot transfer), [`link`]
 //!   (peer connections), [`proxy`], [`migration`] (taking over from a running etcd), `archive`
-//!   (continuous backup).
+//!   (continuous backup), `diagnosis` (what is wrong with a cluster).
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -36,6 +36,8 @@ pub mod api;
 #[doc(hidden)] // Public for the server, the CLI and the simulator.
 pub mod archive;
 mod compat;
+#[doc(hidden)] // Public for the server, the CLI and the simulator.
+pub mod diagnosis;
 #[doc(hidden)] // Public for the fuzz tests, which forge checksums.
 pub mod digest;
 pub mod discovery;

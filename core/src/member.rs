@@ -60,7 +60,7 @@ pub use batching::{Batcher, Urgency, Wait};
 pub use config::Config;
 pub(crate) use config::request_timeout;
 use disks::DiskMonitor;
-pub use disks::{DiskOutput, DiskReport, RESUME_BYTES, SpaceState};
+pub use disks::{DiskOutput, DiskReport, Hang, RESUME_BYTES, SpaceState};
 pub(crate) use inbox::load;
 pub use inbox::{Dropped, INBOX_BYTES, Inbox};
 pub use interface::{Input, Output};

@@ -89,6 +89,16 @@ impl Progress {
         self.activity
     }
 
+    /// Returns etcd's name for how the leader replicates to the follower.
+    #[doc(hidden)]
+    pub fn state_name(&self) -> &'static str {
+        match self.mode {
+            Mode::Probe { .. } => "StateProbe",
+            Mode::Replicate => "StateReplicate",
+            Mode::Snapshot(_) => "StateSnapshot",
+        }
+    }
+
     /// Whether there is something to send, and flow control allows it.
     pub(crate) fn should_send(&self, log: &Log<impl LogEntry>) -> bool {
         let is_lagging =

@@ -50,6 +50,13 @@ pub mod v3electionpb {
     include!(concat!(env!("OUT_DIR"), "/v3electionpb.rs"));
 }
 
+/// What members observe, for the diagnosis.
+#[doc(hidden)]
+#[allow(missing_docs, clippy::all, clippy::pedantic)]
+pub mod diagnosispb {
+    include!(concat!(env!("OUT_DIR"), "/diagnosispb.rs"));
+}
+
 /// Log entries and messages between members.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod wire {

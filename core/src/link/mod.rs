@@ -56,7 +56,7 @@ pub const TWO_WAY: u64 = 3;
 pub const PROBES: u64 = 4;
 /// The first protocol version with [disk reports](crate::member::DiskReport).
 pub const DISK_REPORTS: u64 = 5;
-/// The first protocol version with checksums, and with fragments for bulk messages.
+/// The first protocol version with checksums, observations, and fragments for bulk messages.
 #[doc(hidden)]
 pub const FRAGMENTS: u64 = 6;
 /// Whether a member with this protocol version can apply auth commands. An older release can never

@@ -13,7 +13,7 @@
 
 use alloc::vec::Vec;
 
-use super::{DiskOutput, DiskReport, Input, Member, Output};
+use super::{DiskMonitor, DiskOutput, DiskReport, Input, Member, Output};
 use crate::link::bulk::ChannelStatus;
 use crate::quorum::Configuration;
 use crate::raft::{self, Entry, Envelope, View};
@@ -58,6 +58,9 @@ impl Consensus {
     /// Consumes all inputs, in order, and returns their outputs together.
     pub fn drain(&mut self, inputs: impl IntoIterator<Item = Input>) -> Round {
         for input in inputs {
+            if matches!(input, Input::Kept { .. }) {
+                self.member.disks.on_chunk_written();
+            }
             self.member.handle(input);
         }
         self.member.flush(&mut self.outputs);
@@ -74,7 +77,15 @@ impl Consensus {
         if let Some(write) = round.writes.last() {
             self.member.disks.on_write(write.number);
         }
+        // The last chunk also verifies the whole snapshot, which can take long on any disk.
+        if round.orders.iter().any(|order| matches!(order, Order::Keep(it) if !it.chunk.last)) {
+            self.member.disks.on_chunk();
+        }
         round
+    }
+
+    pub(crate) fn disks(&self) -> &DiskMonitor {
+        &self.member.disks
     }
 
     /// Reports the data disk, the WAL's disk and the store's size. Call it before each drain that
@@ -112,6 +123,7 @@ impl Consensus {
     /// Reports a step of an unfinished entry. A leader whose store makes progress keeps leading.
     pub fn apply_progressed(&mut self) {
         self.member.raft.apply_progressed();
+        self.member.disks.on_apply_progress();
     }
 
     /// Whether an [`Input::Applied`] without facts must be passed in immediately

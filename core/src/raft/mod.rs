@@ -266,6 +266,10 @@ impl Raft {
         self.node().followers().filter_map(move |(id, progress)| filter(progress).then_some(id))
     }
 
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        self.0.pending().incoming_snapshots > 0
+    }
+
     /// Returns labeled counts of unfinished work. All are zero in an idle cluster.
     pub fn in_flight(&self) -> impl Iterator<Item = (&'static str, usize)> {
         let pending = self.0.pending();

@@ -28,6 +28,7 @@ mod bootstrap;
 mod callers;
 mod codec;
 mod corruption_check;
+mod diagnosis;
 mod discovery;
 mod fuzz;
 mod keep_alive;

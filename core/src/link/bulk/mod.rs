@@ -97,6 +97,13 @@ pub struct ChannelStatus {
     pub(crate) transit: Option<Transit>,
     /// Whether a proposal that is due for a resend, or its entry, may still be in transit.
     pub(crate) is_congested: bool,
+    pub(crate) is_connected: bool,
+    /// Whether the route leads to a release without fragments.
+    pub(crate) is_older: bool,
+    /// The latest measurement since the previous tick.
+    pub(crate) round_trip: Option<Duration>,
+    /// How long the oldest message has been in transit.
+    pub(crate) oldest: Duration,
 }
 
 /// Both directions of the bulk traffic with one peer. Times are those of any monotonic clock.
@@ -208,6 +215,11 @@ impl Channel {
         }
     }
 
+    /// Records a round trip to a release that sends no acknowledgments.
+    pub fn on_round_trip(&mut self, time: Duration) {
+        self.window.round_trip = Some(time);
+    }
+
     /// Handles a fragment from `process`. Returns the encoded message if it is now complete.
     pub fn on_fragment<'a>(
         &mut self,
@@ -220,12 +232,18 @@ impl Channel {
 
     /// Gives up on a peer that has made no progress, and returns the status. Call it every tick.
     pub fn tick(&mut self, now: Duration) -> ChannelStatus {
+        let status = ChannelStatus {
+            is_connected: self.is_connected,
+            is_older: self.is_connected && self.process.is_none(),
+            round_trip: self.window.round_trip.take(),
+            ..ChannelStatus::default()
+        };
         if !self.is_resumable(now) {
             self.queue.clear();
             if !self.is_connected {
                 self.reassembly.abandon();
             }
-            return ChannelStatus::default();
+            return status;
         }
         let is_stalled = !self.is_connected
             || now.saturating_sub(self.progressed_at) > 2 * self.election_timeout;
@@ -239,6 +257,8 @@ impl Channel {
             // Consensus rounds its own times to ticks.
             is_congested: oldest >= duration(Ticks(RETRY_INTERVAL.0 - 2))
                 || (is_receiving && self.reassembly.is_partial()),
+            oldest,
+            ..status
         }
     }
 

@@ -35,6 +35,8 @@ pub(super) struct Window {
     segment: usize,
     size: usize,
     base_rtt: Duration,
+    /// The latest measurement, until it is reported.
+    pub round_trip: Option<Duration>,
     /// The one-way delay in microseconds, plus the difference between the two clocks.
     base_delay: i128,
     in_flight: usize,
@@ -133,6 +135,7 @@ impl Window {
         self.in_flight -= bytes;
         self.delivered = self.delivered.saturating_add(bytes);
         let rtt = now.saturating_sub(request.sent_at);
+        self.round_trip = Some(rtt);
         if request.measures_base || rtt < self.base_rtt {
             self.base_rtt = rtt.min(2 * self.election_timeout);
         }

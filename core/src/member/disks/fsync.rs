@@ -8,8 +8,8 @@ pub struct FsyncTimer {
     /// When the WAL began its current batch.
     started: Option<Ticks>,
     /// How long the previous batch took, and when it was done.
-    previous: Ticks,
-    finished: Ticks,
+    pub previous: Ticks,
+    pub finished: Ticks,
 }
 
 impl FsyncTimer {
@@ -33,7 +33,7 @@ impl FsyncTimer {
         if self.running(now) > limit { now } else { self.finished }
     }
 
-    fn running(&self, now: Ticks) -> Ticks {
+    pub fn running(&self, now: Ticks) -> Ticks {
         self.started.map_or(Ticks(0), |started| Ticks(now.0 - started.0))
     }
 }

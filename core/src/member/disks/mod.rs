@@ -1,4 +1,4 @@
-//! Keeps one member's full or slow disk from affecting the cluster (MA-11, MA-12).
+//! Keeps one member's full, slow or hung disk from affecting the cluster (MA-11, MA-12).
 //!
 //! All members exchange [`DiskReport`]s. A member that is below its reserve follows its leader's
 //! report, because only the leader knows which followers it can replicate to:
@@ -16,6 +16,7 @@
 //! follower, so a late or wrong report affects availability, but never safety.
 
 mod fsync;
+mod hang;
 mod report;
 mod space;
 
@@ -24,6 +25,8 @@ use alloc::collections::BTreeMap;
 use quorate_raft::Quorum as _;
 
 use self::fsync::FsyncTimer;
+pub use self::hang::Hang;
+use self::hang::HangDetector;
 pub use self::report::DiskReport;
 use self::report::Flags;
 pub use self::space::SpaceState;
@@ -53,6 +56,9 @@ pub struct DiskOutput {
     /// Whether it stays paused only until it has a snapshot, which may use half of the reserve.
     #[doc(hidden)]
     pub needs_snapshot: bool,
+    /// Set while its disk hangs. Its clients should then act as if it had no leader.
+    #[doc(hidden)]
+    pub hang: Option<Hang>,
     /// Whether to send a [report](super::Consensus::disk_report) to each peer that supports them.
     pub is_report_due: bool,
     /// The target of a leadership transfer that slow fsyncs have just started, and their latency.
@@ -70,6 +76,7 @@ pub struct DiskMonitor {
     needs_snapshot: bool,
     state: SpaceState,
     fsyncs: FsyncTimer,
+    hangs: HangDetector,
     peers: BTreeMap<NodeId, Peer>,
     /// The flags of the last reports, and when they were sent.
     sent: Option<(Flags, Ticks)>,
@@ -101,6 +108,7 @@ impl DiskMonitor {
             needs_snapshot: false,
             state: SpaceState::Required,
             fsyncs: FsyncTimer::default(),
+            hangs: HangDetector::default(),
             peers: BTreeMap::new(),
             sent: None,
             slow_since: None,
@@ -128,7 +136,40 @@ impl DiskMonitor {
         let theirs = self.report_of(peer).map(|report| report.last_index);
         let theirs = theirs.filter(|index| *index >= log.memory_base());
         let backlog = theirs.map_or(0, |index| log.bytes_between(index, log.last().index));
-        DiskReport { flags: self.flags(), fsync, last_index: log.last().index, backlog }
+        let commits_without_recipient =
+            raft.node().progress(peer).is_some_and(|it| it.match_index() < log.commit_index());
+        let (flags, last_index) = (self.flags(), log.last().index);
+        DiskReport { flags, fsync, last_index, backlog, commits_without_recipient }
+    }
+
+    pub fn has_space(&self) -> bool {
+        self.has_space
+    }
+
+    /// Returns when the WAL's last batch finished, and how long it took.
+    pub fn last_batch(&self) -> (Ticks, Ticks) {
+        (self.fsyncs.finished, self.fsyncs.previous)
+    }
+
+    /// Returns how long a write to the WAL or to a snapshot file has been running.
+    pub fn write_wait(&self) -> Ticks {
+        self.fsyncs.running(self.now).max(self.hangs.chunk_wait(self.now))
+    }
+
+    pub fn apply_wait(&self) -> Ticks {
+        self.hangs.apply_wait(self.now)
+    }
+
+    pub fn on_apply_progress(&mut self) {
+        self.hangs.apply_since = None;
+    }
+
+    pub fn on_chunk(&mut self) {
+        self.hangs.chunk_since.get_or_insert(self.now);
+    }
+
+    pub fn on_chunk_written(&mut self) {
+        self.hangs.chunk_since = None;
     }
 
     pub fn on_write(&mut self, number: u64) {
@@ -204,7 +245,10 @@ impl DiskMonitor {
         if self.state == SpaceState::Paused && raft.is_leader() {
             self.transfer_for_space(raft);
         }
+        let is_left_behind = leader.is_some_and(|report| report.commits_without_recipient);
+        self.hangs.update(raft, self.now, self.fsyncs.running(self.now), is_left_behind);
         DiskOutput {
+            hang: self.hangs.hang,
             state: self.state,
             is_below_reserve: !self.has_space,
             needs_snapshot: self.needs_snapshot,

@@ -11,6 +11,8 @@ pub struct DiskReport {
     pub(super) last_index: Index,
     /// The bytes of the sender's entries that the recipient lacks; 0 if it would need a snapshot.
     pub(super) backlog: u64,
+    /// Whether the sender leads, and has committed entries that the recipient has not persisted.
+    pub(super) commits_without_recipient: bool,
 }
 
 /// The part of a report on which a peer may have to act immediately.
@@ -37,7 +39,8 @@ impl DiskReport {
             | u64::from(self.flags.has_space) << 32
             | u64::from(self.flags.quorum_has_space) << 33
             | u64::from(self.flags.is_cooling_down) << 34
-            | u64::from(self.flags.needs_snapshot) << 35;
+            | u64::from(self.flags.needs_snapshot) << 35
+            | u64::from(self.commits_without_recipient) << 36;
         let words = [first, self.last_index.0, self.backlog].map(u64::to_be_bytes);
         core::array::from_fn(|byte| words[byte / 8][byte % 8])
     }
@@ -54,6 +57,12 @@ impl DiskReport {
             needs_snapshot: flag(35),
         };
         let fsync = Ticks(word(0) & u64::from(u32::MAX));
-        Self { flags, fsync, last_index: Index(word(1)), backlog: word(2) }
+        Self {
+            flags,
+            fsync,
+            last_index: Index(word(1)),
+            backlog: word(2),
+            commits_without_recipient: flag(36),
+        }
     }
 }

@@ -1,0 +1,196 @@
+//! Finds unreachable members, partitions, slow links and lagging followers.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::evidence::Evidence;
+use super::{Kind, Micros, Problem, Subject};
+use crate::types::NodeId;
+
+/// A round trip is slow if fewer than this many fit in an election timeout. Bulk data alone can add
+/// an eighth of one.
+const MIN_ROUND_TRIPS: u64 = 5;
+/// The election timeouts for which a follower may lack a committed entry.
+const MAX_LAG: u64 = 4;
+
+/// The link between two members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LinkRow {
+    pub ends: [NodeId; 2],
+    pub state: LinkState,
+    pub round_trip: Option<Micros>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LinkState {
+    Up,
+    Slow,
+    /// In at least one direction.
+    Down,
+    Unknown,
+}
+
+pub(super) fn rows(evidence: &Evidence<'_>) -> Vec<LinkRow> {
+    let row = |a, b| {
+        let state = match evidence.is_up(a, b) {
+            Some(true) if slowness(evidence, a, b).is_some() => LinkState::Slow,
+            Some(true) => LinkState::Up,
+            Some(false) => LinkState::Down,
+            None => LinkState::Unknown,
+        };
+        LinkRow { ends: [a, b], state, round_trip: round_trip(evidence, a, b) }
+    };
+    let firsts = evidence.ids().enumerate();
+    firsts.flat_map(|(at, a)| evidence.ids().skip(at + 1).map(move |b| row(a, b))).collect()
+}
+
+pub(super) fn round_trip(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> Option<Micros> {
+    let ends = evidence.link(a, b).into_iter().chain(evidence.link(b, a));
+    let shortest = ends.filter_map(|link| link.round_trip_us).min();
+    shortest.map(Micros).filter(|_| evidence.is_up(a, b) == Some(true))
+}
+
+/// Adds what the members' own problems do not explain.
+pub(super) fn add_problems(evidence: &Evidence<'_>, problems: &mut Vec<Problem>) {
+    let main = main_group(evidence);
+    for id in evidence.ids().filter(|id| !main.contains(id)) {
+        let is_cause = |it: &Problem| matches!(it.kind, Kind::Stalled | Kind::NotServing);
+        if !problems.iter().any(|it| it.subject == Subject::Member(id) && is_cause(it)) {
+            problems.extend(unreachable(evidence, id));
+        }
+    }
+    for LinkRow { ends: [a, b], state, .. } in rows(evidence) {
+        let found = match state {
+            LinkState::Down if main.contains(&a) && main.contains(&b) => {
+                Some((Kind::Partition, partition(evidence, a, b)))
+            }
+            LinkState::Slow => slowness(evidence, a, b).map(|text| (Kind::SlowLink, text)),
+            LinkState::Up | LinkState::Down | LinkState::Unknown => None,
+        };
+        let subject = Subject::Links(a, [b].into());
+        problems.extend(found.map(|(kind, text)| Problem { kind, subject, text }));
+    }
+    for id in evidence.ids() {
+        let explains = |it: &Problem| match &it.subject {
+            Subject::Links(first, _) if it.kind == Kind::Unreachable => *first == id,
+            subject => it.kind < Kind::Lagging && subject.members().contains(&id),
+        };
+        if !problems.iter().any(explains) {
+            problems.extend(lagging(evidence, id).or_else(|| unobserved(evidence, id)));
+        }
+    }
+}
+
+/// Returns the largest group of members that working links connect.
+fn main_group(evidence: &Evidence<'_>) -> Vec<NodeId> {
+    let group_of = |first: &NodeId| {
+        let (mut group, mut next) = (Vec::from([*first]), 0);
+        while let Some(&from) = group.get(next) {
+            let is_new =
+                |to: &NodeId| !group.contains(to) && evidence.is_up(from, *to) == Some(true);
+            group.extend(Vec::from_iter(evidence.ids().filter(is_new)));
+            next += 1;
+        }
+        group
+    };
+    let voters = |group: &Vec<NodeId>| evidence.voters().filter(|id| group.contains(id)).count();
+    evidence.current.keys().map(group_of).max_by_key(voters).unwrap_or_default()
+}
+
+fn unreachable(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
+    let is_witness =
+        |it: &NodeId| evidence.current.contains_key(it) && evidence.is_up(*it, id) == Some(false);
+    let witnesses = Vec::from_iter(evidence.ids().filter(is_witness));
+    witnesses.first()?;
+    let contact = witnesses.iter().filter_map(|it| evidence.link(*it, id)?.last_contact_ms).min();
+    let contact = contact.map_or("no contact so far".into(), |millis| {
+        format!("last contact {} ago", Micros::from_millis(millis))
+    });
+    let rest = if evidence.current.contains_key(&id) {
+        ", although it is running; check the network, its peer URLs and its peer certificates"
+            .into()
+    } else {
+        format!(
+            " ({contact}); start it if it is not running, or else check its log output and the network"
+        )
+    };
+    let text =
+        format!("{} is unreachable from {}{rest}.", evidence.name(id), evidence.names(&witnesses));
+    let is_quorum = evidence.voters().filter(is_witness).count() >= evidence.quorum();
+    let subject = if is_quorum { Subject::Member(id) } else { Subject::Links(id, witnesses) };
+    Some(Problem { kind: Kind::Unreachable, subject, text })
+}
+
+fn partition(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> String {
+    let is_silent = |to, from| {
+        let (own, link) = (evidence.current.get(&to)?, evidence.link(to, from)?);
+        Some(link.last_contact_ms.is_none_or(|millis| own.exceeds(millis, 1)))
+    };
+    let (silence, a, b) =
+        (is_silent(a, b).zip(is_silent(b, a)), evidence.name(a), evidence.name(b));
+    let what = match silence {
+        Some((true, false)) => format!("{a} receives nothing from {b}"),
+        Some((false, true)) => format!("{b} receives nothing from {a}"),
+        Some(_) | None => format!("{a} and {b} cannot communicate"),
+    };
+    format!(
+        "{what}, but both reach other members (a partial partition); check the routes and \
+         firewalls between their peer URLs."
+    )
+}
+
+fn slowness(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> Option<String> {
+    let slow_round_trip = |observer: &NodeId| {
+        let (time, own) = (round_trip(evidence, a, b)?, evidence.current.get(observer)?);
+        let timeout = Micros::from_millis(own.election_timeout_ms);
+        (timeout.0 > 0 && time.0 > timeout.0 / MIN_ROUND_TRIPS).then(|| {
+            format!(
+                "a round trip takes {time}; check the network, or raise --election-timeout from \
+                 {timeout} to ten round trips"
+            )
+        })
+    };
+    let slow_transfer = |(from, to): (NodeId, NodeId)| {
+        let (own, link) = (evidence.current.get(&from)?, evidence.link(from, to)?);
+        // A snapshot fills any link, and a silent peer is about to be unreachable.
+        let has_snapshot = evidence.current.get(&to).is_some_and(|it| it.snapshot.is_some());
+        let is_silent = own.exceeds(link.last_contact_ms?.saturating_mul(2), 1);
+        (own.exceeds(link.transit_ms, 1) && !has_snapshot && !is_silent).then(|| {
+            let time = Micros::from_millis(link.transit_ms);
+            format!("entries have been in transit for {time}; add bandwidth, or write less")
+        })
+    };
+    let reason = [a, b].iter().find_map(slow_round_trip);
+    let reason = reason.or_else(|| [(a, b), (b, a)].into_iter().find_map(slow_transfer))?;
+    Some(format!("The link between {} is slow: {reason}.", evidence.names(&[a, b])))
+}
+
+fn lagging(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
+    let ((_, leader), progress) = (evidence.leader?, evidence.progress(id)?);
+    let what = if !progress.is_active {
+        "does not respond to".into()
+    } else if evidence.current[&leader].exceeds(progress.missing_ms, MAX_LAG) {
+        let time = Micros::from_millis(progress.missing_ms);
+        format!("is lagging by {} entries and at least {time} behind", progress.missing)
+    } else {
+        return None;
+    };
+    let text = format!(
+        "{} {what} the leader {}; if that lasts, check its log output, its disk and the network.",
+        evidence.name(id),
+        evidence.name(leader)
+    );
+    Some(Problem { kind: Kind::Lagging, subject: Subject::Links(id, [leader].into()), text })
+}
+
+fn unobserved(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
+    let text = format!(
+        "The state of {} is unknown, because it has not responded; check that it is running, and \
+         list its client URL in --endpoints.",
+        evidence.name(id)
+    );
+    let is_known =
+        evidence.current.contains_key(&id) || evidence.links_to(id).any(|it| it.is_older);
+    (!is_known).then_some(Problem { kind: Kind::Unobserved, subject: Subject::Cluster, text })
+}

@@ -1,0 +1,223 @@
+//! Each member's row, and the problems that members report about themselves.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::evidence::Evidence;
+use super::links::round_trip;
+use super::words::{list, printable};
+use super::{Kind, Micros, Problem, Subject};
+use crate::api::diagnosispb::Observation;
+use crate::api::etcdserverpb::AlarmType;
+use crate::store::alarm_name;
+use crate::types::NodeId;
+
+/// The election timeouts after which a write has hung. A leader steps down after as many.
+const HUNG_WRITE: u64 = 3;
+/// The same for apply, which also waits for the backend's merges.
+const HUNG_APPLY: u64 = 6;
+/// An fsync is slow if it exceeds both this and a tenth of the election timeout.
+const SLOW_FSYNC: Micros = Micros(100_000);
+const QUOTA_PERCENT: u64 = 80;
+/// Beyond `--backup-max-lag`. It allows for one retry of an upload.
+const BACKUP_GRACE_MS: u64 = 15_000;
+/// Automatic renewal usually happens with 30 days left.
+const CERTIFICATE_SECONDS: i64 = 28 * 86_400;
+
+/// One member. `None` means unknown.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MemberRow {
+    pub id: NodeId,
+    pub name: String,
+    /// `leader`, `follower`, `learner`, or `leaderless` for a voter that knows no leader.
+    pub role: Option<&'static str>,
+    pub release: Option<String>,
+    /// The time since any other member last received something from it.
+    pub last_contact: Option<Micros>,
+    /// The committed entries that it has not applied.
+    pub lag: Option<u64>,
+    /// To the leader. For the leader, or without one, to its farthest peer.
+    pub round_trip: Option<Micros>,
+    pub fsync: Option<Micros>,
+    pub free_bytes: Option<u64>,
+    pub used_bytes: Option<u64>,
+    pub quota_bytes: Option<u64>,
+}
+
+impl MemberRow {
+    pub(super) fn new(evidence: &Evidence<'_>, id: NodeId) -> Self {
+        let (member, own) = (evidence.member(id), evidence.current.get(&id));
+        let (leader, progress) = (evidence.leader.map(|(_, id)| id), evidence.progress(id));
+        let role = match own {
+            _ if member.is_some_and(|it| it.is_learner) => Some("learner"),
+            _ if leader == Some(id) && evidence.is_alive(id) => Some("leader"),
+            Some(own) if own.leader == 0 || own.leader == id.0 => Some("leaderless"),
+            Some(_) => Some("follower"),
+            None => progress.filter(|it| it.is_active).map(|_| "follower"),
+        };
+        // Observations differ in age, so compare indexes from one of them if possible.
+        let newest = evidence.current.values().map(|it| it.commit).max().unwrap_or(0);
+        let is_comparable = progress.is_some() || leader == Some(id);
+        let unapplied =
+            own.map(|it| if is_comparable { it.commit } else { newest }.saturating_sub(it.applied));
+        let round_trip = match leader.filter(|leader| *leader != id) {
+            Some(leader) => round_trip(evidence, id, leader),
+            None => evidence.ids().filter_map(|peer| round_trip(evidence, id, peer)).max(),
+        };
+        // A new leader assumes that a follower has nothing, until it responds.
+        let last_known = evidence.last.get(&id).map(|it| newest.saturating_sub(it.applied));
+        let missing = progress.map(|it| it.missing.min(last_known.unwrap_or(u64::MAX)));
+        let last_contact = evidence.links_to(id).filter_map(|link| link.last_contact_ms).min();
+        Self {
+            id,
+            name: member.map(|it| printable(&it.name)).unwrap_or_default(),
+            role,
+            release: evidence.release(id),
+            last_contact: last_contact.map(Micros::from_millis),
+            lag: missing.max(unapplied).filter(|_| member.is_some()),
+            round_trip,
+            fsync: own.and_then(|it| it.fsync_us).map(Micros),
+            free_bytes: own.and_then(|it| it.free_bytes),
+            used_bytes: own.and_then(|it| it.used_bytes),
+            quota_bytes: own.and_then(|it| it.quota_bytes),
+        }
+    }
+}
+
+/// A kind of problem, and the sentence that follows the member's name.
+type Finding = (Kind, String);
+
+pub(super) fn problems(evidence: &Evidence<'_>) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(alarms(evidence).chain(mixed_releases(evidence)));
+    for id in evidence.ids() {
+        let mut findings = Vec::from_iter(evidence.stalled.get(&id).map(|age| stalled(*age)));
+        if let Some(own) = evidence.current.get(&id) {
+            findings
+                .extend([disk(own), space(own), activity(own), backup(own)].into_iter().flatten());
+            findings.extend(certificate("client", own.client_certificate_seconds));
+            findings.extend(certificate("peer", own.peer_certificate_seconds));
+        }
+        problems.extend(findings.into_iter().map(|(kind, text)| {
+            let text = format!("{} {text}.", evidence.name(id));
+            Problem { kind, subject: Subject::Member(id), text }
+        }));
+    }
+    problems
+}
+
+fn stalled(age_ms: u64) -> Finding {
+    let age = Micros::from_millis(age_ms);
+    let text = format!(
+        "responds, but its consensus thread has made no progress for {age}; check its machine, and restart it"
+    );
+    (Kind::Stalled, text)
+}
+
+fn disk(own: &Observation) -> Option<Finding> {
+    let hung = |what: &str, millis: u64| {
+        let time = Micros::from_millis(millis);
+        (Kind::HungDisk, format!("{what} for {time}; check the disk and the kernel log"))
+    };
+    if own.exceeds(own.write_wait_ms, HUNG_WRITE) {
+        return Some(hung("has a hung disk: a write has been running", own.write_wait_ms));
+    } else if own.exceeds(own.apply_wait_ms, HUNG_APPLY) && own.snapshot.is_none() {
+        return Some(hung("may have a hung data disk: it has applied nothing", own.apply_wait_ms));
+    }
+    let limit = SLOW_FSYNC.max(Micros::from_millis(own.election_timeout_ms / 10));
+    let fsync = own.fsync_us.map(Micros).filter(|it| own.is_fsync_recent && *it > limit)?;
+    let text = format!(
+        "has a slow disk: an fsync takes {fsync}; stop other I/O on that disk, or move the WAL to a faster one"
+    );
+    Some((Kind::SlowDisk, text))
+}
+
+fn space(own: &Observation) -> Option<Finding> {
+    if own.is_below_reserve {
+        let text = format!(
+            "has a full disk: the {} MiB that are free do not cover its reserve; free the disk \
+             space that its log output names",
+            own.free_bytes.unwrap_or(0) >> 20
+        );
+        return Some((Kind::FullDisk, text));
+    }
+    let percent = own.used_bytes?.saturating_mul(100).checked_div(own.quota_bytes?)?;
+    let text = format!(
+        "uses {percent}% of its quota; delete keys and compact, or raise --quota-backend-bytes"
+    );
+    (percent > QUOTA_PERCENT && own.alarms.is_empty()).then_some((Kind::Quota, text))
+}
+
+fn activity(own: &Observation) -> Option<Finding> {
+    if let Some(snapshot) = &own.snapshot {
+        let text = format!("is {}; restart no member until it has finished", printable(snapshot));
+        return Some((Kind::Snapshot, text));
+    }
+    let errors = list(own.errors.iter().map(|error| format!("\"{}\"", printable(error))));
+    let text = format!("reports {errors}; see its log output");
+    (!errors.is_empty()).then_some((Kind::NotServing, text))
+}
+
+fn backup(own: &Observation) -> Option<Finding> {
+    let backup = own.backup?;
+    let what = if backup.lag_ms > backup.max_lag_ms.saturating_add(BACKUP_GRACE_MS) {
+        format!("has a backup that is lagging by {}", Micros::from_millis(backup.lag_ms))
+    } else {
+        backup.is_history_missing.then(|| "does not find its earlier backups".into())?
+    };
+    Some((
+        Kind::Backup,
+        format!("{what}; check its log output, and the destination of --backup-url"),
+    ))
+}
+
+fn certificate(port: &str, seconds: Option<i64>) -> Option<Finding> {
+    let seconds = seconds.filter(|seconds| *seconds < CERTIFICATE_SECONDS)?;
+    let time = Micros::from_millis(seconds.unsigned_abs().saturating_mul(1000));
+    let when =
+        if seconds < 0 { format!("expired {time} ago") } else { format!("expires in {time}") };
+    let text = format!(
+        "has a certificate or CA for its {port} port that {when}; replace the file, which needs no restart"
+    );
+    Some((Kind::Certificate, text))
+}
+
+fn alarms(evidence: &Evidence<'_>) -> impl Iterator<Item = Problem> {
+    let mut raised = BTreeMap::<i32, Vec<NodeId>>::new();
+    for alarm in evidence.alarms() {
+        raised.entry(alarm.alarm).or_default().push(NodeId(alarm.member_id));
+    }
+    raised.into_iter().map(|(alarm, mut ids)| {
+        let remedy = if alarm == i32::from(AlarmType::Nospace) {
+            "free disk space or delete keys, compact and defragment"
+        } else {
+            "compare `ctl endpoint hashkv --cluster`, and replace the member that differs"
+        };
+        ids.retain(|id| id.0 != 0);
+        let names = if ids.is_empty() { "the cluster".into() } else { evidence.names(&ids) };
+        let name = alarm_name(alarm);
+        let text = format!(
+            "The {name} alarm is active for {names}; {remedy}, then run `ctl alarm disarm`."
+        );
+        Problem { kind: Kind::Alarm, subject: Subject::Cluster, text }
+    })
+}
+
+fn mixed_releases(evidence: &Evidence<'_>) -> Option<Problem> {
+    let mut releases = BTreeMap::<String, Vec<NodeId>>::new();
+    for id in evidence.ids().filter(|id| evidence.is_alive(*id)) {
+        if let Some(release) = evidence.release(id) {
+            releases.entry(release).or_default().push(id);
+        }
+    }
+    let groups =
+        releases.iter().map(|(release, ids)| format!("{release} on {}", evidence.names(ids)));
+    let groups = Vec::from_iter(groups).join(", ");
+    let text = format!("Releases are mixed ({groups}); finish the upgrade, one member at a time.");
+    (releases.len() > 1).then_some(Problem {
+        kind: Kind::MixedReleases,
+        subject: Subject::Cluster,
+        text,
+    })
+}

@@ -1,0 +1,102 @@
+//! The diagnosis of several faults at once, and of those that the simulator does not have.
+
+use quorate_core::api::diagnosispb::{Backup, Link, Observation, Progress, View};
+use quorate_core::api::etcdserverpb::{AlarmMember, Member};
+use quorate_core::diagnosis::{Diagnosis, diagnose};
+
+/// Members 1 to `size`, named from `a`, of which the first leads.
+struct Cluster(Vec<Observation>, Vec<Member>);
+
+impl Cluster {
+    fn new(size: u64) -> Self {
+        let link = |id, peer| Link {
+            peer,
+            is_up: true,
+            last_contact_ms: Some(100),
+            round_trip_us: Some(1000),
+            progress: (id == 1).then(|| Progress { is_active: true, ..Progress::default() }),
+            ..Link::default()
+        };
+        let observation = |id| Observation {
+            id,
+            release: "0.5.0".into(),
+            election_timeout_ms: 1000,
+            term: 2,
+            leader: 1,
+            links: (1..=size).filter(|peer| *peer != id).map(|peer| link(id, peer)).collect(),
+            ..Observation::default()
+        };
+        let member =
+            |(id, name): (u64, char)| Member { id, name: name.into(), ..Member::default() };
+        Self((1..=size).map(observation).collect(), (1..=size).zip('a'..).map(member).collect())
+    }
+
+    fn cut(&mut self, pairs: &[(u64, u64)]) {
+        for Observation { id, links, .. } in &mut self.0 {
+            for link in
+                links.iter_mut().filter(|it| pairs.contains(&(it.peer.min(*id), it.peer.max(*id))))
+            {
+                (link.is_up, link.last_contact_ms) = (false, Some(12_000));
+            }
+        }
+    }
+
+    fn seen_by(&self, ids: &[u64]) -> Diagnosis {
+        let (observations, members) = (self.0.clone(), self.1.clone());
+        let view = View { observations, members, ..View::default() };
+        diagnose(&Vec::from_iter(ids.iter().map(|id| View { member_id: *id, ..view.clone() })))
+    }
+}
+
+#[test]
+fn sentences() {
+    let mut text = String::new();
+    let mut case = |title: &str, size, sources: &[u64], change: fn(&mut Cluster)| {
+        let mut cluster = Cluster::new(size);
+        change(&mut cluster);
+        let Diagnosis { summary, problems, .. } = cluster.seen_by(sources);
+        text += &format!("# {title}\n{summary}\n");
+        text.extend(problems.iter().map(|it| format!("{}: {}\n", it.kind.name(), it.text)));
+    };
+    case("no view", 3, &[], |_| {});
+    case("a single member", 1, &[1], |_| {});
+    case("a learner adds no tolerance", 3, &[1], |it| it.1[2].is_learner = true);
+    case("followers that could not elect a leader", 3, &[1], |it| it.cut(&[(2, 3)]));
+    let split = |it: &mut Cluster| {
+        it.cut(&[(1, 4), (2, 4), (3, 4), (1, 5), (2, 5), (3, 5)]);
+        (it.0[3].leader, it.0[4].leader) = (0, 0);
+    };
+    case("the minority of a partition", 5, &[4], split);
+    case("both sides of it", 5, &[1, 4], split);
+    case("an election", 3, &[1], |it| it.0.iter_mut().for_each(|it| it.leader = 0));
+    case("a hung disk and an unreachable member", 3, &[1], |it| {
+        it.cut(&[(1, 3), (2, 3)]);
+        it.0[1].write_wait_ms = 4000;
+    });
+    case("a hung consensus thread", 3, &[2], |it| it.0[1].age_ms = 5000);
+    case("a snapshot explains lag and a busy link", 3, &[1], |it| {
+        it.0[2].snapshot = Some("receiving a snapshot".into());
+        it.0[0].links[1].progress =
+            Some(Progress { is_active: true, missing: 9, missing_ms: 9000 });
+        it.0[0].links[1].transit_ms = 3000;
+    });
+    case("a thin link", 3, &[1], |it| it.0[0].links[1].transit_ms = 3000);
+    case("unexplained lag", 3, &[1], |it| {
+        it.0[0].links[1].progress =
+            Some(Progress { is_active: true, missing: 9, missing_ms: 9000 });
+    });
+    case("an older release", 3, &[1], |it| {
+        it.0.pop();
+        it.0[0].links[1].is_older = true;
+    });
+    case("an alarm that one member has not applied", 3, &[3], |it| {
+        (it.0[0].applied, it.0[0].alarms) = (1, vec![AlarmMember { member_id: 2, alarm: 2 }]);
+    });
+    case("warnings, with awkward names", 3, &[1], |it| {
+        (it.1[0].name, it.1[2].name) = ("a\n\x1b[2J".into(), "b".into());
+        it.0[0].peer_certificate_seconds = Some(-600);
+        it.0[1].backup = Some(Backup { is_history_missing: true, ..Backup::default() });
+        (it.0[2].used_bytes, it.0[2].quota_bytes) = (Some(9), Some(10));
+    });
+    insta::assert_snapshot!(text);
+}
