@@ -419,6 +419,10 @@ counters! {
     GenerationsMissed = "generations missed",
     /// Objects that a running copy of a data directory uploaded or deleted.
     ArchiveCopyWrites = "archive writes by copies",
+    /// Lasting faults that the diagnosis named from every healthy member's view.
+    FaultsDiagnosed = "faults diagnosed",
+    /// Times that a member found its disk hung, while a quorum committed without it.
+    HungDisks = "hung disks",
 }
 
 impl Counter {

@@ -210,6 +210,8 @@ invariants! {
     ResponseMemory = "response memory",
     /// A leader transfers leadership only on request, or because it cannot serve well.
     TransferCause = "cause of a leadership transfer",
+    /// The diagnosis names a lasting fault in time, and blames nothing else.
+    Diagnosis = "diagnosis",
 }
 
 impl fmt::Display for Invariant {

@@ -196,6 +196,7 @@ fn assemble(
         received: Inbox::new(cluster.plan.settings.peer_inbox_bytes as usize, None),
         arrivals: Vec::new(),
         disks: super::disk_reports::Disks::default(),
+        observing: super::observations::Observing::new(&cluster.plan.settings),
         ticker: Ticker::new(cluster.hosts[member].clock.local(cluster.now)),
         peer_links: links::new_peer_links(cluster, member),
         silent: Connections::of_members(SILENT_CONNECTIONS, None),

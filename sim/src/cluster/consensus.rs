@@ -18,7 +18,8 @@ use super::hooks::Hooks;
 use super::links::{self, Route};
 use super::symptoms::Symptom;
 use super::{
-    Cluster, Name, admission, disk_reports, late_responses, lifecycle, router, streams, watch_hub,
+    Cluster, Name, admission, disk_reports, late_responses, lifecycle, observations, router,
+    streams, watch_hub,
 };
 use crate::base::counters::Counter;
 use crate::base::fate::fold;
@@ -129,6 +130,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     }
     watch_hub::tick(cluster, member, ticks);
     if ticks > 0 {
+        observations::tick(cluster, member, Ticks(ticks));
         links::tick(cluster, hooks, member, ticks);
         if cluster.plan.settings.learner_reads && cluster.is_learner(member) {
             hooks.callers.on_learner_tick(cluster, member);

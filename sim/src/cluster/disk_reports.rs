@@ -20,6 +20,7 @@ use crate::base::time::{Micros, Span, TICK};
 pub struct Disks {
     pub state: SpaceState,
     pub needs_snapshot: bool,
+    pub is_hung: bool,
     /// For the checkers: the last delivered report of each peer, and when it was delivered.
     pub delivered: BTreeMap<NodeId, (Facts, MemberTime)>,
     /// Whether the reports before its last decision could justify a pause: it has space and hears
@@ -54,6 +55,11 @@ impl Disks {
         self.incoming.push(InFlight { arrival: 0, sender, report: Some(report), facts });
     }
 
+    /// Whether clients that require a leader must use another member.
+    pub fn hides_leader(&self) -> bool {
+        self.is_paused() || self.is_hung
+    }
+
     pub fn is_paused(&self) -> bool {
         self.state == SpaceState::Paused
     }
@@ -74,6 +80,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
     let arrived = running.disks.incoming.extract_if(.., |it| it.arrival <= now);
     for InFlight { sender, report, facts, .. } in arrived {
         running.consensus.report_peer_disks(sender, report);
+        running.observing.iter_mut().for_each(|it| it.observer.on_contact(sender));
         running.disks.delivered.insert(sender, (facts, time));
     }
     let hears_quorum = hears_quorum_with_space(cluster, member);
@@ -83,11 +90,17 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
     let output = running.consensus.tick_disks(ticks, disks, in_use);
     let before = std::mem::replace(&mut running.disks.state, output.state);
     running.disks.needs_snapshot = output.needs_snapshot;
+    let was_hung = std::mem::replace(&mut running.disks.is_hung, output.hang.is_some());
     let rejections = running.waiters.set_space_state(output.state);
     if (before == SpaceState::Paused) != running.disks.is_paused() {
         let is_paused = running.disks.is_paused();
         let change = if is_paused { "pauses appends for lack of space" } else { "is not paused" };
         cluster.out.add(Counter::AppendsPaused, is_paused.into());
+        cluster.log(format_args!("{} {change}", Name(member)));
+    }
+    if was_hung != output.hang.is_some() {
+        let change = if was_hung { "has a working disk again" } else { "has a hung disk" };
+        cluster.out.add(Counter::HungDisks, (!was_hung).into());
         cluster.log(format_args!("{} {change}", Name(member)));
     }
     if let Some((target, latency)) = output.slow_transfer {

@@ -23,6 +23,7 @@ use super::lazy_responses::LazyResponses;
 use super::lifecycle::Lifecycle;
 use super::links::PeerLink;
 use super::loader::Loader;
+use super::observations::Observing;
 use super::passwords::PendingLogIns;
 use super::planner::Startup;
 use super::preallocator::Preallocator;
@@ -146,6 +147,7 @@ pub struct Running {
     pub arrivals: Vec<Arrival>,
     pub ticker: Ticker,
     pub disks: Disks,
+    pub observing: Option<Box<Observing>>,
     /// The connections to each other member, in plans with connections.
     pub peer_links: BTreeMap<usize, PeerLink>,
     /// Accepted connections whose handshake has not begun.

@@ -44,6 +44,7 @@ pub mod log_model;
 mod lost_backend;
 pub mod member_time;
 pub mod membership;
+pub mod observations;
 mod output;
 pub mod passwords;
 mod planner;

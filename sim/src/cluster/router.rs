@@ -160,7 +160,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
     let ready = running.waiters.is_ready();
-    let led = view.leader.is_some() && !running.disks.is_paused();
+    let led = view.leader.is_some() && !running.disks.hides_leader();
     let auth_enabled = running.store.auth().is_enabled();
     let limits = running.limits;
     let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };

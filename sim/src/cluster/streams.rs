@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use prost::Message as _;
+use quorate_core::api::diagnosispb::Observation;
 use quorate_core::link::Beat;
 use quorate_core::link::bulk::{
     Ack, BulkFrame, Channel, FRAGMENT_OVERHEAD, Fragment, Position, is_bulk,
@@ -15,7 +17,7 @@ use super::event::Event;
 use super::hooks::Hooks;
 use super::links::{self, Route};
 use super::symptoms::Symptom;
-use super::{Cluster, consensus};
+use super::{Cluster, consensus, observations};
 use crate::base::counters::Counter;
 use crate::base::ids::{id, index_of};
 use crate::env::network::connections::{End, Signal};
@@ -36,6 +38,7 @@ pub enum Frame {
     Ack(Ack),
     Beat(Beat),
     DiskReport(DiskReport, Facts),
+    Observation(Box<Observation>),
 }
 
 impl Frame {
@@ -47,6 +50,7 @@ impl Frame {
             Self::Ack(_) => HEADER_BYTES + 17,
             Self::Beat(beat) => HEADER_BYTES + 8 * (1 + beat.heard.len()),
             Self::DiskReport(..) => HEADER_BYTES + 1 + DiskReport::BYTES,
+            Self::Observation(observation) => HEADER_BYTES + 1 + observation.encoded_len(),
         }
     }
 }
@@ -113,7 +117,9 @@ pub fn tick(cluster: &mut Cluster, member: usize) {
     let mut frames = Vec::new();
     for (peer, link) in &mut running.peer_links {
         frames.extend(std::iter::from_fn(|| link.route.zip(next_frame(&mut link.channel, now))));
-        running.consensus.report_channel(id(*peer), link.channel.tick(now));
+        let status = link.channel.tick(now);
+        running.consensus.report_channel(id(*peer), status);
+        running.observing.iter_mut().for_each(|it| it.observer.on_channel(id(*peer), status));
     }
     frames.into_iter().for_each(|(end, frame)| write(cluster, end, frame));
 }
@@ -174,6 +180,11 @@ fn receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End, written: Written<
             flush(cluster, member, peer);
         }
         Frame::Beat(beat) => links::schedule_signal(cluster, end, Signal::Beat(beat), 1),
+        Frame::Observation(observation) => {
+            if let Some(observations) = observations::of(cluster, member) {
+                observations.receive(id(peer), *observation, now);
+            }
+        }
         Frame::DiskReport(report, facts) => {
             if let Some(running) = cluster.hosts[member].running() {
                 running.disks.receive(id(peer), report, facts);
@@ -215,6 +226,6 @@ fn channel(cluster: &mut Cluster, member: usize, peer: usize) -> Option<(&mut Ch
     Some((&mut links::peer_link(cluster, member, peer)?.channel, now))
 }
 
-fn local_time(cluster: &Cluster, member: usize) -> Duration {
+pub fn local_time(cluster: &Cluster, member: usize) -> Duration {
     Duration::from_micros(cluster.hosts[member].clock.local(cluster.now))
 }

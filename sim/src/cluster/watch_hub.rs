@@ -40,7 +40,7 @@ pub struct HubActor {
     /// Ticks that have passed since the hub ran last.
     ticks: u64,
     /// The term last reported to the hub, and whether a leader was known.
-    leader: (Term, bool),
+    pub leader: (Term, bool),
     /// When it last had lagging watchers.
     pub behind_at: Option<Micros>,
 }
@@ -217,7 +217,7 @@ pub fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
 pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
-    let leader = (view.term, view.leader.is_some() && !running.disks.is_paused());
+    let leader = (view.term, view.leader.is_some() && !running.disks.hides_leader());
     let hub = &mut running.hub;
     hub.ticks += ticks;
     let changed = hub.leader != leader;

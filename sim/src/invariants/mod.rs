@@ -19,6 +19,7 @@ mod availability;
 mod bounded_queues;
 mod cluster_version;
 mod configuration;
+mod diagnosis;
 #[cfg(not(target_family = "wasm"))]
 pub mod differences;
 mod efficiency;
@@ -86,6 +87,7 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(availability::Availability::default())
         .and(slow_links::SlowLinks::default())
         .and(isolation::Isolation::default())
+        .and(diagnosis::Diagnoses::default())
         .and(election_timeout::ElectionTimeout::new(machines))
         .and(failover::Failover::new(machines))
         .and(feature_levels::FeatureLevels::default())

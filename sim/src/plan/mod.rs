@@ -15,6 +15,7 @@
 //! The types are in [`types`]. Those directly in this module are the deprecated ones of format 2.
 
 pub mod generator;
+pub(crate) mod lasting_fault;
 pub mod text;
 pub mod types;
 pub(crate) mod validation;

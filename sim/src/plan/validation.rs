@@ -20,6 +20,7 @@ use super::types::{
 };
 use crate::base::fate::ALWAYS;
 use crate::base::time::{MILLI, Micros, SECOND, Span, TICK};
+use crate::plan::lasting_fault::LastingFault;
 
 /// The simulator numbers its own requests from here on, and renewals after their operation.
 const MAX_OP_NUMBER: u32 = 999_999;
@@ -251,6 +252,12 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "require_success" => {
             needs(plan.faults.is_empty() && !all.has_alarms(), "a plan without faults or alarms")
         }
+        "diagnosis_check" => needs(all.bulk_fragments && all.disk_reports, "bulk-fragments on and disk-reports on")
+            .and(needs(all.members >= 3 && all.spare_machines == 0, "three members and no spare machines"))
+            .and(needs(
+                LastingFault::of(plan).is_some() || plan.faults.len() + plan.latencies.len() == 0,
+                "no fault, one link with a slow round trip, or one crash, pause, stall, partition or disk fault of a numbered member or link, \"at\" a time and until the end",
+            )),
         "isolation_check" => needs(all.disk_reports, "disk-reports on")
             .and(needs(all.members >= 3 && !all.has_alarms(), "three members and no alarms"))
             .and(needs(

@@ -26,6 +26,7 @@
 
 mod compat;
 mod determinism;
+mod diagnosis;
 mod disks;
 mod effects;
 mod elections;

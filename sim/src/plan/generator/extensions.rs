@@ -26,5 +26,6 @@ impl Plan {
             .with_slow_leaders(density)
             .with_stalled_clients(density)
             .with_archive_faults()
+            .with_diagnosis(density)
     }
 }

@@ -33,6 +33,7 @@ mod connections;
 mod continuous_backup;
 mod degraded_failover;
 mod density;
+mod diagnosis;
 mod directories;
 mod extensions;
 mod failover;

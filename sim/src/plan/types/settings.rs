@@ -344,6 +344,9 @@ settings! {
         /// Bulk data causes no election, delays no lease renewal, is not sent twice, and restarts no
         /// snapshot. Faults may affect only one member, which must start too late to lead.
         slow_link_check: bool = false, Switch;
+        /// `ctl status` must name the one lasting fault or slow link within ten election timeouts,
+        /// and blame nothing else. A member with a hung disk must release its watchers.
+        diagnosis_check: bool = false, Switch;
         /// After the faults, a partitioned follower must catch up while clients write.
         catchup_check: bool = false, Switch;
         /// TTL in seconds of a lease that must expire after the faults, while the leader keeps

@@ -24,8 +24,9 @@ const NEAR: Micros = 20 * MILLI;
 #[must_use]
 pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random) -> Plan {
     plan.settings.seed = seed;
-    // It holds only for a single fault.
+    // These hold only for a single fault.
     plan.settings.isolation_check = false;
+    plan.settings.diagnosis_check = false;
     // Members at the old release depend on the crash that upgrades them.
     if plan.settings.old_release_member + plan.settings.old_release_count == 0 {
         for _ in 0..random.below(MAX_CHANGES + 1) {

@@ -1,0 +1,35 @@
+//! The diagnosis against the true cause.
+
+use quorate_sim::base::counters::Counter;
+use quorate_sim::base::violation::Invariant;
+use quorate_sim::plan::types::{Actor, FaultKind, Plan};
+use quorate_sim::run::{Engine, simulate};
+
+/// A member receives nothing, but one peer still receives from it.
+const ONE_WAY: [u64; 2] = [32, 5579];
+
+fn plans() -> impl Iterator<Item = Plan> {
+    (1001..).map(Plan::draw).filter(|plan| plan.settings.diagnosis_check)
+}
+
+#[test]
+fn every_lasting_fault_is_named_and_every_hung_disk_releases_its_watchers() {
+    for plan in plans().take(60).chain(ONE_WAY.map(Plan::draw)) {
+        let (seed, faults) = (plan.settings.seed, plan.faults.len() + plan.latencies.len());
+        let is_hang =
+            |it: &FaultKind| matches!(it, FaultKind::Stall(_, Actor::Wal | Actor::Applier));
+        let hangs = plan.faults.iter().any(|fault| is_hang(&fault.what));
+        let outcome = simulate(plan, Engine::Raw, None, None);
+        assert_eq!(outcome.verdict, Ok(()), "seed {seed}");
+        assert_eq!(outcome.counters.get(Counter::FaultsDiagnosed), faults as u64, "seed {seed}");
+        assert!(!hangs || outcome.counters.get(Counter::HungDisks) == 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_problem_that_the_plan_does_not_name_fails_the_check() {
+    let mut plan = plans().find(|it| it.faults.is_empty() && it.latencies.is_empty()).unwrap();
+    plan.settings.latency = plan.settings.election_timeout / 8;
+    let verdict = simulate(plan, Engine::Raw, None, None).verdict;
+    assert_eq!(verdict.map_err(|it| it.invariant), Err(Invariant::Diagnosis));
+}
