@@ -116,6 +116,11 @@ FIRST=$(leader 1 2 3)
 [[ -n $FIRST ]] || fail "the cluster has no leader"
 LEFT=$(clients $((FIRST % 3 + 1)) $(((FIRST + 1) % 3 + 1)))
 say "The leader is m$FIRST."
+PAGE=http://$(client $((FIRST % 3 + 1)))/ui
+say "Open $PAGE in a browser to watch the failover."
+if [[ -z ${ONCE:-} && -t 0 && -t 1 ]]; then
+  read -r -t 30 -p "Press Enter to kill the leader, or wait 30 s. " || echo
+fi
 
 step "Kill the leader"
 GONE=${PID[$FIRST]}
@@ -129,7 +134,8 @@ step "Two of three members are a quorum: no data is lost, and writes continue"
 expect $'greeting\nhello' "${CTL[@]}" --endpoints "$LEFT" get greeting
 expect OK "${CTL[@]}" --endpoints "$LEFT" put greeting "still here"
 expect $'greeting\nstill here' "${CTL[@]}" --endpoints "$LEFT" get greeting
-run "${CTL[@]}" --endpoints "$LEFT" endpoint status
+run "${CTL[@]}" --endpoints "$LEFT" status || true # A degraded cluster exits with 8.
+[[ -n ${ONCE:-} ]] || pause 5 # Time to see that on the page.
 
 step "Restart m$FIRST and wait until it has caught up"
 start "$FIRST"
@@ -149,6 +155,8 @@ cat <<END
   ${CTL[*]} --endpoints $ALL put key value
   ${CTL[*]} --endpoints $ALL get key
   ETCDCTL_API=3 etcdctl --endpoints $ALL endpoint status -w table
+  ${CTL[*]} --endpoints $ALL status
+  kill -STOP ${PID[$FIRST]}; sleep 10; kill -CONT ${PID[$FIRST]}    # and watch $PAGE
 END
 trap 'stop_all; say "All members have stopped."; exit 0' INT
 while check_running; do pause 1; done

@@ -10,6 +10,8 @@ pub mod clock;
 pub mod command_line;
 mod compat;
 pub mod descriptors;
+#[doc(hidden)]
+pub mod diagnosis;
 pub mod fs;
 pub mod go;
 pub mod grpc;

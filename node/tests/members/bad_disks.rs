@@ -8,6 +8,7 @@ use std::process::Command;
 use crate::common::cluster::{assert_equal, leader, put_with_retry};
 use crate::common::etcd::can_run;
 use crate::common::{Server, quorate, run_to_exit, wait};
+use crate::ctl_status::wait_for_status;
 
 /// Starts a member through `wrapper`, which must end by executing it in the same process.
 pub fn start_in(member: &mut Server, wrapper: &[&str]) {
@@ -76,6 +77,7 @@ async fn a_full_disk_raises_an_alarm_only_when_no_quorum_has_space() {
     assert!(status == 503 && checks.contains("below its reserve"), "{checks}");
     assert!(of_full.status().await.unwrap().errors[0].contains("below its reserve"));
     assert_eq!((full.get("/livez").0, healthy.get("/health").0), (200, 200));
+    wait_for_status(healthy, 8, &format!("m{first} has a full disk"));
 
     assert_eq!(ctl(&[full, healthy], &["put", "key", "2"]), (Some(0), "OK\n".to_owned()));
     for args in [&["put", "key", "1"][..], &["get", "key"]] {
@@ -99,6 +101,7 @@ async fn a_full_disk_raises_an_alarm_only_when_no_quorum_has_space() {
     let rejected = of_healthy.put("key", "3").await.unwrap_err();
     assert_eq!(rejected.message(), "etcdserver: mvcc: database space exceeded");
     assert!(healthy.get("/health").1.contains("ALARM NOSPACE"));
+    wait_for_status(healthy, 9, "The NOSPACE alarm is active");
     let (status, deleted) = healthy.post("/v3/kv/deleterange", r#"{"key":"a2V5"}"#);
     assert!(status == 200 && deleted.contains(r#""deleted":"1""#), "{deleted}");
 }
@@ -147,4 +150,5 @@ async fn a_leader_with_slow_fsyncs_transfers_leadership() {
     wait("a new leader", || {
         members[0].get("/metrics").1.contains("server_is_leader 0").then_some(())
     });
+    wait_for_status(&members[1], 8, "m0 has a slow disk");
 }

@@ -67,6 +67,7 @@ pub enum Action {
     SnapshotRestore,
     SnapshotSave,
     SnapshotStatus,
+    Status,
     Txn,
     Usage,
     UserAdd,
@@ -81,7 +82,7 @@ pub enum Action {
 }
 
 /// All commands, sorted by name.
-pub static COMMANDS: [Command; 55] = [
+pub static COMMANDS: [Command; 56] = [
     Command {
         words: &["alarm", "disarm"],
         arguments: "",
@@ -389,6 +390,13 @@ pub static COMMANDS: [Command; 55] = [
         summary: "Verifies a backup and prints its status (also in quorate utl)",
         flags: &[],
         action: Action::SnapshotStatus,
+    },
+    Command {
+        words: &["status"],
+        arguments: "",
+        summary: "Explains the cluster's health and problems, even without a quorum",
+        flags: &[],
+        action: Action::Status,
     },
     Command {
         words: &["txn"],

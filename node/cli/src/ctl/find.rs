@@ -12,7 +12,7 @@ use super::settings::GLOBAL;
 
 /// These commands win an ambiguous abbreviation: `e` is `endpoint`, not `elect`. This keeps
 /// abbreviations in scripts stable as commands are added.
-const PREFERRED: [&str; 6] = ["compaction", "del", "endpoint", "lease", "role", "user"];
+const PREFERRED: [&str; 7] = ["compaction", "del", "endpoint", "lease", "role", "user", "snapshot"];
 
 /// The result of resolving a command line.
 pub enum Found {
@@ -123,12 +123,13 @@ mod tests {
 
     #[test]
     fn commands_may_be_abbreviated_and_follow_flags() {
-        let table: [(&[&str], &str, &[&str]); 12] = [
+        let table: [(&[&str], &str, &[&str]); 13] = [
             (&["get", "k"], "get", &["k"]),
             (&["g", "put"], "get", &["put"]),
             (&["mem", "l"], "member list", &[]),
             (&["l", "l"], "lease list", &[]),
             (&["r", "l"], "role list", &[]),
+            (&["s", "save"], "snapshot save", &[]),
             (&["el", "e"], "elect", &["e"]),
             (&["--endpoints", "get", "put", "k"], "put", &["--endpoints", "get", "k"]),
             (&["-w", "json", "--debug", "e", "s"], "endpoint status", &["-w", "json", "--debug"]),

@@ -33,6 +33,7 @@ mod revert;
 mod role;
 mod settings;
 mod snapshot;
+mod status;
 mod txn;
 mod usage;
 mod user;
@@ -113,10 +114,13 @@ fn run_command(command: &'static Command, args: &[OsString]) -> Result<(), Failu
         .enable_all()
         .build()
         .map_err(|error| Failure::new(Exit::Error, error.to_string()))?;
-    runtime.block_on(async {
+    let result = runtime.block_on(async {
         discovery::find_endpoints(&mut settings, &flags).await?;
         execute(command.action, &flags, &positional, &settings).await
-    })
+    });
+    // Do not wait for a DNS lookup that has outlasted its timeout.
+    runtime.shutdown_background();
+    result
 }
 
 async fn execute(
@@ -178,6 +182,7 @@ async fn execute(
         Action::SnapshotRestore => snapshot::delegate_to_utl("restore", flags, args, settings),
         Action::SnapshotSave => snapshot::save(args, settings, printer).await,
         Action::SnapshotStatus => snapshot::delegate_to_utl("status", flags, args, settings),
+        Action::Status => status::status(args, settings, printer).await,
         Action::Txn => txn::txn(flags, args, settings, printer).await,
         Action::Usage => quota_usage::usage(flags, args, settings, printer).await,
         Action::UserAdd => user::add(flags, args, settings, printer).await,

@@ -70,6 +70,12 @@ pub fn not_valid(certificate: &CertificateDer<'_>) -> Option<String> {
         .then(|| format!("is valid from {} to {}", validity.not_before, validity.not_after))
 }
 
+/// Returns the Unix time at which the certificate expires.
+pub(super) fn not_after(certificate: &CertificateDer<'_>) -> Option<i64> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    Some(parsed.validity().not_after.timestamp())
+}
+
 /// Identifies a certificate in a CRL by its issuer and serial number.
 pub type IssuerAndSerial = (Issuer, Vec<u8>);
 

@@ -1,5 +1,6 @@
 //! TLS for incoming connections.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
@@ -18,7 +19,8 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// Performs the server side of TLS handshakes.
 pub struct Server {
-    config: Reloaded<ServerConfig>,
+    /// The configuration, and when its first certificate expires.
+    config: Reloaded<(Arc<ServerConfig>, Option<i64>)>,
     /// None if addresses are not checked.
     addresses: Option<Addresses>,
 }
@@ -27,12 +29,19 @@ impl Server {
     /// Loads the configured files.
     pub fn new(options: Options) -> Result<Self, String> {
         let (files, addresses) = (options.files(), options.checks_address.then(Addresses::default));
-        Ok(Self { config: Reloaded::new(files, move || configure(&options))?, addresses })
+        let load = move || Ok((Arc::new(configure(&options)?), expiry(&options)));
+        Ok(Self { config: Reloaded::new(files, load)?, addresses })
+    }
+
+    /// Returns the Unix time at which the first of the loaded certificates expires.
+    #[doc(hidden)]
+    pub fn expiry(&self) -> Option<i64> {
+        self.config.get().1
     }
 
     /// Performs the TLS handshake, and verifies the client's address if configured.
     pub async fn accept(&self, stream: Stream) -> Result<Stream, String> {
-        let acceptor = TlsAcceptor::from(self.config.get());
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.config.get().0));
         let stream = acceptor.accept(stream).await.map_err(|error| explain(&error))?;
         let (socket, session) = stream.get_ref();
         if let Some(addresses) = &self.addresses
@@ -43,6 +52,15 @@ impl Server {
         }
         Ok(Stream::Tls(Box::new(stream.into())))
     }
+}
+
+fn expiry(options: &Options) -> Option<i64> {
+    let times = |path: &Path| {
+        files::certificates(path).into_iter().flatten().filter_map(|it| names::not_after(&it))
+    };
+    let own = options.own.iter().chain(&options.outgoing).flat_map(|it| times(&it.certificate));
+    // A bundle often keeps the CAs that were replaced.
+    own.chain(options.trusted.as_ref().and_then(|path| times(path).max())).min()
 }
 
 fn configure(options: &Options) -> Result<ServerConfig, String> {

@@ -4,4 +4,5 @@ pub mod requests;
 pub mod slow;
 pub mod snapshot_progress;
 pub mod status;
+pub mod view;
 pub mod waiting;

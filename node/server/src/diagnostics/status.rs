@@ -32,7 +32,7 @@ impl MemberStatus {
     }
 
     /// Publishes a new status, and logs stalls and leader changes.
-    pub fn publish(&self, view: View, is_paused: bool) {
+    pub fn publish(&self, view: View, has_disk_problem: bool) {
         self.term.store(view.term.0, Ordering::Relaxed);
         self.alone.store(view.alone, Ordering::Relaxed);
         let before = std::mem::replace(&mut *self.lock(), view);
@@ -44,7 +44,7 @@ impl MemberStatus {
         if view.leader != before.leader {
             self.on_leader_change(view.leader);
         }
-        let leader = view.leader.filter(|_| !is_paused);
+        let leader = view.leader.filter(|_| !has_disk_problem);
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
@@ -62,12 +62,12 @@ impl MemberStatus {
         *self.lock()
     }
 
-    /// Whether there is a leader, and this member has not paused its appends.
+    /// Whether there is a leader, and no full or hung disk keeps this member from following it.
     pub fn follows_leader(&self) -> bool {
         self.leader.borrow().is_some()
     }
 
-    /// Subscribes to leader changes. A member that has paused its appends reports no leader.
+    /// Subscribes to leader changes. A member with such a disk reports no leader.
     pub fn leader(&self) -> watch::Receiver<Option<NodeId>> {
         self.leader.subscribe()
     }

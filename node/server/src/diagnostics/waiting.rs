@@ -3,6 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use quorate_common::version;
+use quorate_core::api::diagnosispb::{Observation, View};
 use quorate_core::wal::Identity;
 
 /// The reason given by a member that started without a usable backend.
@@ -36,6 +38,14 @@ impl Waiting {
     /// Returns the reason for peers. It never changes, so they log it only once.
     pub fn reason(&self) -> String {
         format!("this member cannot serve yet: {}", self.cause)
+    }
+
+    /// Returns the member's view. It omits the detail, which can have URLs and paths.
+    pub fn view(&self) -> View {
+        let (cluster_id, id) = self.identity.map_or((0, 0), |it| (it.cluster.0, it.member.0));
+        let (release, errors) = (version::OWN.to_owned(), vec![self.reason()]);
+        let observations = vec![Observation { id, release, errors, ..Observation::default() }];
+        View { cluster_id, member_id: id, observations, ..View::default() }
     }
 
     /// Returns the reason with the latest detail, for clients and operators.

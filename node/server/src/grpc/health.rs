@@ -78,6 +78,7 @@ async fn send_updates(
 ) {
     let mut defragmenting = member.space.defragmenting.subscribe();
     let (mut space, mut last_sent) = (member.space.watch_state(), None);
+    let mut is_hung = member.is_disk_hung.subscribe();
     loop {
         defragmenting.mark_unchanged();
         space.mark_unchanged();
@@ -91,6 +92,7 @@ async fn send_updates(
             // This cannot fail, because `member` owns the sender.
             _ = defragmenting.changed() => {}
             _ = space.changed() => {}
+            _ = is_hung.changed() => {}
             () = responses.closed() => return,
             () = member.waiters.stopped() => {
                 let _ = responses.send(Err(status(Unavailable::Stopped))).await;
@@ -101,7 +103,7 @@ async fn send_updates(
 }
 
 fn serving_status(member: &Member) -> ServingStatus {
-    if member.space.should_divert_clients() {
+    if member.space.should_divert_clients() || *member.is_disk_hung.borrow() {
         ServingStatus::NotServing
     } else {
         ServingStatus::Serving

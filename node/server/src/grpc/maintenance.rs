@@ -25,7 +25,6 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::backup::{self, BackupStream};
 use super::{serve, unexpected};
-use crate::backend::space::PAUSED;
 use crate::member::Member;
 use crate::responses::{FailureMode, Supervision};
 
@@ -42,7 +41,7 @@ impl maintenance_server::Maintenance for Maintenance {
             RouterResponse::Status(status) => Ok(Response::new(StatusResponse {
                 errors: (status.errors.into_iter())
                     .chain(self.0.snapshot_progress.describe())
-                    .chain(self.0.space.is_paused().then(|| PAUSED.to_owned()))
+                    .chain(self.0.disk_problem().map(str::to_owned))
                     .collect(),
                 version: version::ETCD.to_owned(),
                 db_size: i64::try_from(self.0.space.size(&self.0.store())).unwrap_or(i64::MAX),

@@ -16,6 +16,7 @@ pub mod range_stream;
 pub mod tracking;
 pub mod unary;
 pub mod usage;
+pub mod view;
 pub mod watch;
 
 use std::future::pending;

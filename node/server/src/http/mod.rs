@@ -3,6 +3,7 @@
 pub mod gateway;
 pub mod metrics;
 pub mod peer;
+pub mod ui;
 pub mod v2;
 
 use std::sync::Arc;
@@ -16,11 +17,12 @@ use quorate_common::http::response::{JSON, METRICS, NOT_FOUND, TEXT, text, value
 use quorate_common::version;
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::{AlarmType, RangeRequest};
+use quorate_core::raft::RoleKind;
 use quorate_core::router::{self, Call, Caller};
 use quorate_core::store::alarm_name;
+use quorate_core::types::{Index, NodeId};
 use tonic::body::Body;
 
-use crate::backend::space::PAUSED;
 use crate::link::Peers;
 use crate::member::Member;
 use crate::metrics::HealthCheck;
@@ -62,7 +64,10 @@ impl HttpEndpoints {
             PROFILE if self.enable_pprof => profile(query).await,
             PROFILE_INDEX if self.enable_pprof => text(StatusCode::OK, PROFILE_LIST),
             CMDLINE if self.enable_pprof => cmdline(),
-            "/debug/vars" => self.variables(),
+            "/debug/vars" => self.variables().await,
+            _ if ui::is_ui_path(path) => {
+                ui::serve(method, path, self.member.view.get().await, Some(&self.member.metrics))
+            }
             _ => self.checks(method, path, query).await,
         };
         if method == Method::HEAD {
@@ -84,13 +89,34 @@ impl HttpEndpoints {
 
     /// Serves etcd's `/debug/vars`, except the Go runtime's variables. Unlike in etcd, the command
     /// line requires `--enable-pprof`.
-    fn variables(&self) -> Response<Body> {
-        let view = self.member.status.view();
+    async fn variables(&self) -> Response<Body> {
+        let followers = self.member.view.followers().await;
+        let (own, view) = (self.member.identity.member, self.member.status.view());
+        let mut progress = serde_json::Map::new();
+        let mut add = |id: NodeId, matched: Index, next: Index, state: &str| {
+            let fields = serde_json::json!({ "match": matched.0, "next": next.0, "state": state });
+            progress.insert(id.to_string(), fields);
+        };
+        let state = match view.role {
+            RoleKind::Follower => "StateFollower",
+            RoleKind::PreCandidate => "StatePreCandidate",
+            RoleKind::Candidate => "StateCandidate",
+            RoleKind::Leader => {
+                add(own, view.durable, view.last.index.next(), "StateReplicate");
+                followers.iter().for_each(|it| add(it.id, it.match_index, it.next_index, it.state));
+                "StateLeader"
+            }
+        };
+        let hex = |id: Option<NodeId>| format!("{:x}", id.map_or(0, |id| id.0));
         let status = serde_json::json!({
-            "id": self.member.identity.member.to_string(),
+            "id": own.to_string(),
             "term": view.term.0,
+            "vote": hex(view.vote),
             "commit": view.commit.0,
-            "lead": format!("{:x}", view.leader.map_or(0, |leader| leader.0)),
+            "lead": hex(view.leader),
+            "raftState": state,
+            "applied": view.applied.0,
+            "progress": progress,
         });
         let mut variables = serde_json::json!({ "raft.status": status });
         if self.enable_pprof {
@@ -172,8 +198,8 @@ impl HttpEndpoints {
 
     /// Reads one key, which need not exist.
     async fn read(&self, serializable: bool) -> Result<(), String> {
-        if !serializable && self.member.space.is_paused() {
-            return Err(PAUSED.to_owned());
+        if !serializable && let Some(problem) = self.member.disk_problem() {
+            return Err(problem.to_owned());
         }
         let key = Bytes::from_static(b"health");
         let range = RangeRequest { key, serializable, limit: 1, ..RangeRequest::default() };

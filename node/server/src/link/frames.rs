@@ -9,6 +9,7 @@
 //!   | length + control and bulk bit  | 0: more, 1: last | message: u64 | offset: u32 | fragment |
 //!   | length + control and bulk bit  | 2: request | ID: u64 |
 //!   | length + control and bulk bit  | 3: acknowledgment | ID: u64 | microseconds: u64 |
+//!   | length + control and bulk bit  | 4 | observation |
 //! ```
 //! Bulk frames exist since protocol 6. It also puts two CRC-32C words after every length: that of
 //! the content, and that of the header's first two words.
@@ -22,6 +23,8 @@ use std::{fmt, io};
 
 use bytes::{Buf, BytesMut};
 use crc32c::crc32c;
+use prost::Message;
+use quorate_core::api::diagnosispb::Observation;
 use quorate_core::link::bulk::{
     Ack, BulkFrame, FRAGMENT_OVERHEAD, Fragment, MAX_MESSAGE_BYTES as MAX_ENVELOPE, Position,
 };
@@ -39,12 +42,14 @@ const IS_CONTROL: u32 = 1 << 31;
 const IS_CLOSE: u32 = 1 << 30;
 /// Marks a control frame as a probe or disk report.
 const IS_PROBE: u32 = 1 << 29;
-/// Marks a control frame as a fragment, an acknowledgment or a request for one.
+/// Marks a control frame as a fragment, an acknowledgment, a request for one or an observation.
 const IS_BULK: u32 = 1 << 28;
 /// The size of a probe: its kind and a timestamp.
 const PROBE_LEN: usize = 1 + NUMBER;
 /// A keepalive has its connection's ID, and the IDs of the connections that have received data.
 const MAX_KEEPALIVE: usize = (1 + MAX_CONNECTIONS) * NUMBER;
+/// An observation has about 30 bytes per peer.
+const MAX_OBSERVATION: usize = 16 << 10;
 const NUMBER: usize = size_of::<u64>();
 /// The minimum buffer space for a read.
 const READ_BYTES: usize = 64 << 10;
@@ -111,6 +116,13 @@ impl Framing {
     /// Encodes a disk report frame.
     pub fn disk_report(self, report: DiskReport) -> Vec<u8> {
         self.frame(IS_CONTROL | IS_PROBE, &[&[2][..], &report.encode()].concat())
+    }
+
+    /// Encodes an observation, if the peer accepts it.
+    pub fn observation(self, observation: &Observation) -> Option<Vec<u8>> {
+        (self.has_fragments() && observation.encoded_len() <= MAX_OBSERVATION).then(|| {
+            self.frame(IS_CONTROL | IS_BULK, &[&[4][..], &observation.encode_to_vec()].concat())
+        })
     }
 
     /// Encodes the reason for closing a connection. Before protocol 3, it is unframed text.
@@ -219,6 +231,7 @@ pub enum Frame<'a> {
     Probe(Probe),
     /// The state of the peer's disks.
     DiskReport(DiskReport),
+    Observation(Box<Observation>),
     /// Why the peer is closing the connection.
     Close(String),
 }
@@ -293,6 +306,9 @@ fn read_probe(content: &[u8]) -> Frame<'static> {
 
 fn read_bulk(content: &[u8]) -> Option<Frame<'_>> {
     let (tag, rest) = content.split_first()?;
+    if *tag == 4 && rest.len() <= MAX_OBSERVATION {
+        return Box::decode(rest).ok().map(Frame::Observation);
+    }
     let (number, rest) = rest.split_first_chunk()?;
     let number = u64::from_be_bytes(*number);
     match (tag, rest) {

@@ -15,8 +15,10 @@ pub mod writer;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use quorate_core::api::diagnosispb::Observation;
+use quorate_core::diagnosis::Observer;
 use quorate_core::link::DISK_REPORTS;
 use quorate_core::link::bulk::{Ack, ChannelStatus, Fragment, Oversized};
 use quorate_core::member::DiskReport;
@@ -150,16 +152,36 @@ impl Link {
         }
     }
 
+    /// Like [`Self::send_disk_report`].
+    pub fn send_observation(&self, observation: &Observation) {
+        if let Some(route) = self.lock().control_route(self.created.elapsed())
+            && let Some(frame) = route.framing.observation(observation)
+        {
+            let _ = route.writer.send(frame);
+        }
+    }
+
+    /// Records a probe's round trip.
+    pub fn on_round_trip(&self, time: Duration) {
+        self.lock().channel.on_round_trip(time);
+    }
+
     /// Sends these messages, and any queued ones that the window allows.
     pub fn send(&self, envelopes: impl IntoIterator<Item = Envelope>) {
         self.lock().send(envelopes, &self.metrics.sent, self.created.elapsed());
     }
 
     /// Advances the channel's timers, and returns its status for consensus.
-    pub fn tick(&self) -> ChannelStatus {
+    pub fn tick(&self, observer: &mut Observer) -> ChannelStatus {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
         outbound.send([], &self.metrics.sent, now);
-        outbound.channel.tick(now)
+        // The followers of early releases send each other nothing.
+        if outbound.route().is_some_and(|route| route.framing.0 < DISK_REPORTS) {
+            observer.on_contact(self.peer);
+        }
+        let status = outbound.channel.tick(now);
+        observer.on_channel(self.peer, status);
+        status
     }
 
     /// Returns the encoded message that a fragment from `process` completes, if any.

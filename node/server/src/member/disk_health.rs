@@ -1,15 +1,19 @@
-//! Connects the core's decisions about full and slow disks to the peers and to the log output.
+//! Connects the core's decisions about full, slow and hung disks to the peers and to the log output.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_common::clock::TICK;
-use quorate_core::member::{Consensus, DiskOutput, DiskReport, SpaceState};
+use quorate_core::diagnosis::Observer;
+use quorate_core::member::{Consensus, DiskOutput, DiskReport, Hang, SpaceState};
 use quorate_core::types::{NodeId, Ticks};
 
 use super::Member;
 use crate::link::Peers;
+
+/// What health checks and the status report.
+pub const HUNG: &str = "the disk makes no progress, while a quorum commits without this member";
 
 /// The latest report of each peer since the last tick. `None` stands for an older release.
 #[derive(Default)]
@@ -29,6 +33,7 @@ impl PeerReports {
 #[derive(Default)]
 pub struct DiskHealth {
     is_below_reserve: bool,
+    pub hang: Option<Hang>,
 }
 
 impl DiskHealth {
@@ -36,17 +41,23 @@ impl DiskHealth {
         &mut self,
         member: &Member,
         consensus: &mut Consensus,
+        observer: &mut Observer,
         peers: &Peers,
         ticks: Ticks,
     ) {
         for (peer, report) in std::mem::take(&mut *member.peer_disks.lock()) {
             consensus.report_peer_disks(peer, report);
+            observer.on_contact(peer);
         }
         let (disks, in_use) = member.space.usage();
         let output = consensus.tick_disks(ticks, disks, in_use);
         let before = member.space.set_state(output.state);
         if before != output.state {
             member.waiters.set_space_state(output.state);
+        }
+        if std::mem::replace(&mut self.hang, output.hang) != output.hang {
+            member.is_disk_hung.send_replace(output.hang.is_some());
+            log_hang(output.hang);
         }
         let was_below = std::mem::replace(&mut self.is_below_reserve, output.is_below_reserve);
         match (was_below, output.is_below_reserve) {
@@ -74,6 +85,15 @@ impl DiskHealth {
             }
         }
     }
+}
+
+fn log_hang(hang: Option<Hang>) {
+    let evidence = match hang {
+        Some(Hang::Write) => "hung disk: a write or fsync has been running for 10 s",
+        Some(Hang::Apply) => "the data disk may be hung: apply has made no progress for 10 s",
+        None => return tracing::info!("the disk makes progress again"),
+    };
+    tracing::warn!("{evidence}; failing /readyz, and closing the streams that require a leader");
 }
 
 fn log_consequence(output: DiskOutput) {

@@ -35,7 +35,7 @@ use quorate_core::wal::Identity;
 use tokio::sync::{Notify, watch};
 
 use self::calls::Calls;
-use self::disk_health::PeerReports;
+use self::disk_health::{HUNG, PeerReports};
 use self::drain::Drain;
 use self::loads::ValueLoader;
 use self::queues::inbox::{Inbox, Sleeper};
@@ -45,7 +45,7 @@ use self::threads::backup::Backup;
 use self::threads::consensus::{self, Driver, DueRound};
 use self::threads::hub::Watchers;
 use crate::auth::Authenticator;
-use crate::backend::space::Space;
+use crate::backend::space::{PAUSED, Space};
 use crate::config::membership::MembershipRules;
 use crate::config::{self, CorruptionCheckConfig};
 use crate::datadir::identity::DirectoryIdentity;
@@ -54,6 +54,7 @@ use crate::diagnostics::requests::LogRequests;
 use crate::diagnostics::slow::SlowLog;
 use crate::diagnostics::snapshot_progress::SnapshotProgress;
 use crate::diagnostics::status::MemberStatus;
+use crate::diagnostics::view::ClusterView;
 use crate::metrics::Metrics;
 use crate::metrics::v2::Counts;
 use crate::responses::Responses;
@@ -85,6 +86,10 @@ pub struct Member {
     pub waiters: Waiters,
     /// The Raft status as of the last round.
     pub status: MemberStatus,
+    /// What this member and its peers observe.
+    pub view: ClusterView,
+    /// Whether a disk makes no progress, while a quorum commits without this member.
+    pub is_disk_hung: watch::Sender<bool>,
     /// The interface to the watch hub.
     pub watchers: Arc<Watchers>,
     /// Which releases the members run.
@@ -140,6 +145,7 @@ pub struct MemberParts {
     pub directory: Arc<DirectoryIdentity>,
     pub waiters: Waiters,
     pub status: MemberStatus,
+    pub view: ClusterView,
     pub auth: Authenticator,
     pub space: Space,
     pub store: Store,
@@ -150,11 +156,14 @@ pub struct MemberParts {
 impl Member {
     /// Creates a member without starting its threads.
     pub fn new(config: &Config, flags: &config::Config, parts: MemberParts) -> Self {
-        let MemberParts { directory, waiters, status, auth, space, store, lacks_store } = parts;
+        let MemberParts { directory, waiters, status, view, auth, space, store, lacks_store } =
+            parts;
         auth.update_enabled(&store);
         let is_learner = AtomicBool::new(store.is_learner(config.id));
         Self {
             identity: directory.identity,
+            view,
+            is_disk_hung: watch::Sender::new(false),
             directory,
             inbox: Inbox::new(INBOX_LIMIT),
             driver: OnceLock::new(),
@@ -200,10 +209,20 @@ impl Member {
         store
     }
 
+    /// Locks the store for a short read, unless a long write is in progress.
+    pub fn try_store(&self) -> Option<RwLockReadGuard<'_, Store>> {
+        self.store.try_read_for(MAX_LOCK_WAIT)
+    }
+
+    /// Returns why a disk keeps this member from following the leader, if one does.
+    pub fn disk_problem(&self) -> Option<&'static str> {
+        self.is_disk_hung.borrow().then_some(HUNG).or(self.space.is_paused().then_some(PAUSED))
+    }
+
     /// Waits asynchronously for a long write to the store to finish. The single thread that serves
     /// all peers must not block on the lock.
     pub async fn wait_for_store(&self) {
-        while self.store.try_read_for(MAX_LOCK_WAIT).is_none() {
+        while self.try_store().is_none() {
             tokio::time::sleep(TICK).await;
         }
     }

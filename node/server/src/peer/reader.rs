@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use quorate_common::net::tcp::describe;
 use quorate_core::link::bulk::{BulkFrame, Oversized};
@@ -132,9 +133,13 @@ impl<'a> Reader<'a> {
                     }
                     Frame::Probe(Probe::Pong(time)) => {
                         sent.round_trips.count(age(time));
+                        if !framing.has_fragments() {
+                            self.link.on_round_trip(Duration::from_nanos(age(time)));
+                        }
                         on_probe_response(self.member, peer, time);
                     }
                     Frame::DiskReport(report) => self.member.peer_disks.insert(peer, Some(report)),
+                    Frame::Observation(observation) => self.member.view.receive(peer, *observation),
                     Frame::Close(reason) => return Err(Disconnect::Closed(reason)),
                 }
                 Ok::<_, Disconnect>(())

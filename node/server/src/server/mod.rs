@@ -35,6 +35,7 @@ use crate::supervisor::{Phase, Supervisor, critical};
 use crate::config::Config;
 use crate::datadir::DataDir;
 use crate::datadir::fence::Fence;
+use crate::diagnostics::view::follow_certificates;
 use crate::http::v2;
 use crate::link::{Dialer, Peers};
 use crate::member::Member;
@@ -168,6 +169,8 @@ fn serve(
         }
         tokio::spawn(critical(v2::expire_keys(Arc::clone(&member))));
         tokio::spawn(critical(wake_hub_for_leader(Arc::clone(&member))));
+        let tls = [security.clients.clone(), security.members.clone()];
+        tokio::spawn(critical(follow_certificates(Arc::clone(&member), tls)));
         if let Some(start_timeout) = start_timeout {
             tokio::spawn(systemd::watchdog());
             tokio::spawn(start_timeout.extend_while_catching_up(Arc::clone(&member)));

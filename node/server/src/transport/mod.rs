@@ -28,6 +28,7 @@ use futures_util::TryFutureExt;
 use http::header::ORIGIN;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
+use quorate_common::diagnosis::VIEW_PATH;
 use quorate_common::grpc::deadline;
 use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, is_grpc};
 use quorate_common::grpc::request_body::{RequestBudget, Share, Source};
@@ -58,7 +59,7 @@ use crate::grpc::lease::Lease;
 use crate::grpc::lock::Lock;
 use crate::grpc::maintenance::Maintenance;
 use crate::grpc::usage::Keyspace;
-use crate::grpc::{kv, tracking, watch};
+use crate::grpc::{kv, tracking, view, watch};
 use crate::http as web;
 use crate::http::{gateway, v2};
 use crate::link::Peers;
@@ -283,6 +284,10 @@ impl Handler for ClientPort {
     type Future = ResponseFuture;
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
+        if request.uri().path() == VIEW_PATH && is_grpc(request.headers()) {
+            let (member, remote) = (Arc::clone(&self.0.endpoints.member), Arc::clone(remote));
+            return ResponseFuture::untracked(Box::pin(view::serve(member, request, remote)));
+        }
         if let Some(port) = self.0.starting_port(request.uri().path()) {
             return ResponseFuture::untracked(port.handle(request, remote));
         }
@@ -321,14 +326,14 @@ impl Handler for ClientPort {
 }
 
 impl ClientServices {
-    /// Returns the handler to use while the member has no keyspace. Metrics are still served
-    /// normally.
+    /// Returns the handler to use while the member has no keyspace. Metrics and `/ui` are still
+    /// served normally.
     fn starting_port(&self, path: &str) -> Option<&StartingPort> {
         let member = &self.endpoints.member;
         let WithoutStore { waiting, port } =
             self.without_store.as_ref().filter(|_| member.snapshot_progress.lacks_store())?;
         waiting.set_detail(&member.snapshot_progress.describe().unwrap_or_default());
-        (path != METRICS).then_some(port)
+        (path != METRICS && !web::ui::is_ui_path(path)).then_some(port)
     }
 }
 

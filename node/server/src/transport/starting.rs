@@ -4,6 +4,7 @@
 //!   /livez, /version     succeed, because a restart would not help
 //!   /health, /readyz     fail with the reason
 //!   /metrics             process metrics and snapshot transfer progress
+//!   /ui, its view        the reason
 //!   Maintenance/Status   the reason, in `errors`
 //!   other gRPC calls     refused as unprocessed, or with the reason if the client
 //!                        has no other endpoint (see `NotReadyResponder`)
@@ -20,6 +21,7 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use quorate_common::clock::TICK;
+use quorate_common::diagnosis::VIEW_PATH;
 use quorate_common::grpc::protocol::{STREAMS, is_grpc};
 use quorate_common::http::response::{self, unavailable, with_type};
 use quorate_common::net::listener::{Handler, unprocessed};
@@ -34,9 +36,9 @@ use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 
 use crate::diagnostics::waiting::Waiting;
-use crate::grpc::unary;
+use crate::grpc::{unary, view};
 use crate::http as web;
-use crate::http::{gateway, metrics};
+use crate::http::{gateway, metrics, ui};
 use crate::metrics::server::Check;
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
@@ -90,11 +92,13 @@ impl Handler for StartingPort {
 }
 
 impl State {
-    /// Rejects a gRPC call, unless it is `Status`.
+    /// Rejects a gRPC call, unless it is `Status` or `View`.
     async fn serve_grpc(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         if path == STATUS {
             return self.status();
+        } else if path == VIEW_PATH {
+            return view::response(&self.waiting.view());
         }
         let unavailable_with_reason =
             || Status::unavailable(self.waiting.detailed_reason()).into_http();
@@ -145,6 +149,9 @@ impl State {
             }
             _ if gateway::is_gateway_path(path) => {
                 gateway::rejection(&Status::unavailable(self.waiting.detailed_reason()))
+            }
+            _ if ui::is_ui_path(path) => {
+                ui::serve(request.method(), path, self.waiting.view(), None)
             }
             "/metrics" => with_type(
                 StatusCode::OK,

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use quorate_common::clock::TICK;
 use quorate_common::net::executor::after_other_requests;
+use quorate_core::diagnosis::Observer;
 use quorate_core::limits::Load;
 use quorate_core::member::{Batcher, Consensus, Input, Round, Urgency, Wait};
 use quorate_core::raft::RoleKind;
@@ -67,6 +68,7 @@ pub struct Driver {
     inputs: Vec<Input>,
     logged: RaftState,
     disks: DiskHealth,
+    observer: Observer,
 }
 
 /// Runs until the inbox is closed and empty, then closes the downstream inboxes.
@@ -171,8 +173,19 @@ impl Driver {
     ) -> Self {
         let (clock, batching) = (Clock::new(), Batcher::new(BATCH_THRESHOLD, BATCH_DELAY));
         let logged = RaftState::start(id, &consensus.view());
-        let (inputs, disks) = (Vec::new(), DiskHealth::default());
-        Self { consensus, downstream, peers, heartbeat, clock, batching, inputs, logged, disks }
+        let (inputs, disks, observer) = Default::default();
+        Self {
+            consensus,
+            downstream,
+            peers,
+            heartbeat,
+            clock,
+            batching,
+            inputs,
+            logged,
+            disks,
+            observer,
+        }
     }
 
     /// Returns the next deadline, and which inputs should wake the thread before then.
@@ -197,9 +210,9 @@ impl Driver {
             self.consensus.apply_progressed();
         }
         if let Some(ticks) = elapsed {
-            self.disks.tick(member, &mut self.consensus, &self.peers, ticks);
+            self.disks.tick(member, &mut self.consensus, &mut self.observer, &self.peers, ticks);
             for (peer, link) in &*self.peers.links() {
-                self.consensus.report_channel(*peer, link.tick());
+                self.consensus.report_channel(*peer, link.tick(&mut self.observer));
             }
         }
         log_inputs(&inputs);
@@ -210,7 +223,20 @@ impl Driver {
         member.release_received(received);
         self.batching.note_writes(&round.writes, member.waiters.count(), self.clock.now);
         self.dispatch(member, round, context);
+        if let Some(ticks) = elapsed {
+            self.observe(member, ticks);
+        }
         state
+    }
+
+    fn observe(&mut self, member: &Member, elapsed: Ticks) {
+        let is_due = self.observer.tick(elapsed, &self.consensus);
+        if is_due || member.view.is_requested() {
+            let own = member.view.publish(member, &self.consensus, &self.observer);
+            if is_due {
+                self.peers.links().values().for_each(|link| link.send_observation(&own));
+            }
+        }
     }
 
     fn close(&self) {
@@ -237,7 +263,7 @@ impl Driver {
         self.downstream.writes.push_all(round.writes);
         let view = self.consensus.view();
         self.logged.update(member.identity.member, &view);
-        member.status.publish(view, member.space.is_paused());
+        member.status.publish(view, member.space.is_paused() || self.disks.hang.is_some());
         self.downstream.apply.submit(round.install, round.apply, context);
         self.peers.send(round.sends);
         self.downstream.orders.push_all(round.orders);

@@ -55,6 +55,7 @@ use crate::backend::{History, RECENT, SMALL_CACHE, Storage};
 use crate::config::Config;
 use crate::datadir::identity::DirectoryIdentity;
 use crate::diagnostics::status::MemberStatus;
+use crate::diagnostics::view::ClusterView;
 use crate::disk::Disk;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::link::Peers;
@@ -99,7 +100,7 @@ impl Threads {
         );
         let DurableState { started, storage, disk, snap: files, directory } = state;
         let sources = started.keyspace_sources();
-        let Started { wal: mut recovered, store, lacks_store, quota, .. } = started;
+        let Started { wal: mut recovered, store, lacks_store, quota, members, .. } = started;
         let identity = recovered.identity;
         let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, SnapshotFiles::default(), None)
             .caching(RECENT, SMALL_CACHE.min(config.space.cache_bytes));
@@ -113,7 +114,9 @@ impl Threads {
         let directories = Directories { data: snap.clone(), wal: disk.directory().to_owned() };
         let (stops, tables) = (config.space.stops_for_defragmentation, storage.tables());
         let space = Space::new(identity.member, quota, stops, tables, &store, directories);
-        let parts = MemberParts { directory, waiters, status, auth, space, store, lacks_store };
+        let view = ClusterView::new(identity, members);
+        let parts =
+            MemberParts { directory, waiters, status, view, auth, space, store, lacks_store };
         let member = Arc::new(Member::new(&settings, config, parts));
         member.inbox.push_all(member.waiters.catch_up().into_iter().collect());
         member.inbox.push(Input::Runs(identity.member, Some(version::RELEASE)));

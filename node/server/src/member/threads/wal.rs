@@ -89,6 +89,7 @@ impl WalThread {
             FileOp::Sync { .. } => {
                 let took = begin.elapsed();
                 metrics.log_syncs.observe(took);
+                self.member.view.on_fsync(took);
                 log_slow_sync(took);
             }
             FileOp::Write { bytes, .. } => {

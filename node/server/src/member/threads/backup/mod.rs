@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use quorate_common::clock;
 use quorate_common::runtime::runtime;
+use quorate_core::api::diagnosispb;
 use quorate_core::archive::coordinator::{Action, Coordinator, Job, Response, Saved, Slot, Task};
 use quorate_core::archive::{self, Failed, Lane, Now, Status};
 use quorate_core::raft::Entry;
@@ -38,6 +39,7 @@ pub struct Backup {
     archiver: Mutex<Coordinator>,
     events: Sender<Event>,
     started: Instant,
+    max_lag: Duration,
 }
 
 enum Event {
@@ -61,6 +63,16 @@ impl Backup {
 
     pub fn status(&self) -> Status {
         self.archiver.lock().status(now(self.started))
+    }
+
+    /// Returns the status for the member's view, unless the archiver is busy.
+    pub fn observe(&self) -> Option<diagnosispb::Backup> {
+        let status = self.archiver.try_lock()?.status(now(self.started));
+        Some(diagnosispb::Backup {
+            lag_ms: status.unarchived_age.as_millis() as u64,
+            max_lag_ms: self.max_lag.as_millis() as u64,
+            is_history_missing: status.is_history_missing,
+        })
     }
 }
 
@@ -89,7 +101,12 @@ pub fn start(config: &Config, member: &Arc<Member>) -> Result<(), Error> {
     let (interval, started) = (settings.poll_interval(), Instant::now());
     let archiver = Coordinator::new(settings, random_id(), saved, &member.store(), now(started));
     let (events, inbox) = channel();
-    let backup = Arc::new(Backup { archiver: Mutex::new(archiver), events, started });
+    let backup = Arc::new(Backup {
+        archiver: Mutex::new(archiver),
+        events,
+        started,
+        max_lag: flags.max_lag,
+    });
     let runtime = runtime("uploads", 1).or_kind(error::ErrorKind::System)?;
     let thread = BackupThread {
         member: Arc::clone(member),

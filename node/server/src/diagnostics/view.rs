@@ -1,0 +1,169 @@
+//! Publishes what this member observes, and serves it with the observations of its peers.
+//!
+//! A view comes from memory. Reading it needs neither the store, the disk nor the consensus thread.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use quorate_common::tls::server::SharedServer;
+use quorate_common::{clock, version};
+use quorate_core::api::diagnosispb::{Backup, Observation, View};
+use quorate_core::api::etcdserverpb::{self, AlarmMember};
+use quorate_core::diagnosis::{Observations, Observer};
+use quorate_core::member::Consensus;
+use quorate_core::types::{Index, NodeId};
+use quorate_core::wal::Identity;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::waiting::NEEDS_STORE;
+use crate::member::Member;
+
+/// How long a request waits for a new observation, before it takes the previous one.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(100);
+const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(2);
+
+pub struct ClusterView {
+    identity: Identity,
+    started: Instant,
+    state: Mutex<State>,
+    is_requested: AtomicBool,
+    published: Notify,
+    /// The duration of the WAL's last fsync in nanoseconds, or 0 before the first.
+    last_fsync: AtomicU64,
+}
+
+#[derive(Default)]
+struct State {
+    observations: Observations,
+    /// As of the last time that the store was not locked.
+    members: Vec<etcdserverpb::Member>,
+    alarms: Vec<AlarmMember>,
+    followers: Vec<Follower>,
+    backup: Option<Backup>,
+    /// The Unix times at which the certificates of the client and the peer port expire.
+    expiries: [Option<i64>; 2],
+}
+
+/// A leader's progress with one follower.
+#[derive(Clone, Copy)]
+pub struct Follower {
+    pub id: NodeId,
+    pub match_index: Index,
+    pub next_index: Index,
+    pub state: &'static str,
+}
+
+impl ClusterView {
+    /// `members` are those that startup has found. They serve until the store lists this member, and
+    /// without URLs, because only the store knows whether authentication is enabled.
+    pub fn new(identity: Identity, mut members: Vec<etcdserverpb::Member>) -> Self {
+        remove_urls(&mut members);
+        let state = Mutex::new(State { members, ..State::default() });
+        let (is_requested, published, last_fsync) = Default::default();
+        Self { identity, started: Instant::now(), state, is_requested, published, last_fsync }
+    }
+
+    pub async fn get(&self) -> View {
+        self.refresh().await;
+        let state = self.state.lock();
+        View {
+            cluster_id: self.identity.cluster.0,
+            member_id: self.identity.member.0,
+            members: state.members.clone(),
+            observations: state.observations.list(self.started.elapsed()),
+            omits_urls: false,
+        }
+    }
+
+    pub async fn followers(&self) -> Vec<Follower> {
+        self.refresh().await;
+        self.state.lock().followers.clone()
+    }
+
+    async fn refresh(&self) {
+        let published = self.published.notified();
+        self.is_requested.store(true, Ordering::Relaxed);
+        let _ = timeout(REFRESH_TIMEOUT, published).await;
+    }
+
+    /// Whether a request waits for the next observation.
+    pub fn is_requested(&self) -> bool {
+        self.is_requested.load(Ordering::Relaxed)
+    }
+
+    pub fn on_fsync(&self, duration: Duration) {
+        self.last_fsync.store(duration.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    pub fn receive(&self, from: NodeId, observation: Observation) {
+        self.state.lock().observations.receive(from, observation, self.started.elapsed());
+    }
+
+    /// Makes this member's observation, and returns it.
+    pub fn publish(
+        &self,
+        member: &Member,
+        consensus: &Consensus,
+        observer: &Observer,
+    ) -> Observation {
+        self.is_requested.store(false, Ordering::Relaxed);
+        let fsync = Duration::from_nanos(self.last_fsync.load(Ordering::Relaxed));
+        let ([data, wal], in_use) = member.space.usage();
+        let (snapshot, store) = (member.snapshot_progress.describe(), member.try_store());
+        let mut state = self.state.lock();
+        if let Some(store) = store {
+            let is_listed = store.members().iter().any(|it| it.id == self.identity.member.0);
+            if is_listed && state.members != store.members() {
+                state.members = store.members().to_vec();
+            }
+            state.alarms = store.alarms(0);
+        }
+        state.backup = member.backup.get().and_then(|it| it.observe()).or(state.backup);
+        let [client, peer] = state.expiries.map(|at| Some(at? - clock::now() / 1000));
+        let own = Observation {
+            release: version::OWN.to_owned(),
+            free_bytes: Some(data.free.min(wal.free)).filter(|free| *free < u64::MAX),
+            used_bytes: Some(in_use),
+            quota_bytes: member.space.quota().try_into().ok(),
+            snapshot,
+            alarms: state.alarms.clone(),
+            backup: state.backup,
+            client_certificate_seconds: client,
+            peer_certificate_seconds: peer,
+            errors: Vec::from_iter(
+                member.snapshot_progress.lacks_store().then(|| NEEDS_STORE.into()),
+            ),
+            ..observer.observe(consensus, Some(fsync).filter(|it| !it.is_zero()))
+        };
+        state.observations.set_own(own.clone(), self.started.elapsed());
+        state.followers =
+            Vec::from_iter(consensus.raft_node().followers().map(|(id, it)| Follower {
+                id,
+                match_index: it.match_index(),
+                next_index: it.next_index(),
+                state: it.state_name(),
+            }));
+        self.published.notify_waiters();
+        own
+    }
+}
+
+pub fn remove_urls(members: &mut [etcdserverpb::Member]) {
+    for member in members {
+        member.peer_ur_ls.clear();
+        member.client_ur_ls.clear();
+    }
+}
+
+/// Follows the certificates of the client and the peer port, which can be replaced at any time.
+pub async fn follow_certificates(member: Arc<Member>, ports: [Option<SharedServer>; 2]) {
+    while ports.iter().any(Option::is_some) {
+        let ports = ports.clone();
+        let read = tokio::task::spawn_blocking(|| ports.map(|port| port?.expiry())).await;
+        member.view.state.lock().expiries = read.unwrap_or_default();
+        sleep(CERTIFICATE_INTERVAL).await;
+    }
+}

@@ -1,0 +1,181 @@
+//! `ctl status` and `/debug/vars` on real members.
+
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use serde_json::{Value, json};
+
+use crate::common::cluster::{leader, put_with_retry};
+use crate::common::etcd::{can_run, is_installed};
+use crate::common::proxy::Proxy;
+use crate::common::tls::{self, LOCAL, QUORATE, TestCa};
+use crate::common::{Server, quorate, run_to_exit, wait, wait_within, watch};
+
+fn ctl(member: &Server, line: &str) -> Command {
+    let mut command = quorate();
+    command.args(["ctl", "--endpoints", &member.client_url]).args(line.split(' '));
+    command
+}
+
+/// Repeats a command until it has this exit code and prints `expected`. Returns its output.
+#[track_caller]
+fn wait_for(command: impl Fn() -> Command, code: i32, expected: &str) -> String {
+    wait_within(Duration::from_secs(90), expected, || {
+        std::thread::sleep(Duration::from_millis(200));
+        let (exit, text) = run_to_exit(command());
+        println!("{exit:?} {text}");
+        (exit == Some(code) && text.contains(expected)).then_some(text)
+    })
+}
+
+pub fn wait_for_status(member: &Server, code: i32, expected: &str) -> String {
+    wait_for(|| ctl(member, "status"), code, expected)
+}
+
+#[test]
+fn one_member_reports_a_healthy_a_degraded_and_a_lost_cluster() {
+    let mut members = Server::cluster(3);
+    wait_for_status(&members[0], 9, "unknown: no member has responded");
+    members[0].start();
+    wait_for_status(&members[0], 9, "m2 is unreachable from m0 (no contact so far)");
+    members[1..].iter_mut().for_each(Server::start);
+    let text = wait_for_status(&members[0], 0, "QUOTA USED");
+    assert!(text.starts_with("The cluster serves writes, and tolerates 1 more failure.\n"));
+    let status = wait("all columns", || {
+        let text = wait_for(|| ctl(&members[0], "status -w json"), 0, "healthy");
+        (!text.contains("null")).then(|| serde_json::from_str::<Value>(&text).unwrap())
+    });
+    assert_eq!(status["members"][2]["release"], env!("CARGO_PKG_VERSION"));
+    assert_eq!((&status["problems"], &status["failure_tolerance"]), (&json!([]), &json!(1)));
+
+    members[2].signal("STOP");
+    let text = wait_for_status(&members[0], 8, "m2 is unreachable from m0 and m1 (last contact");
+    assert!(text.contains("tolerates 0 more failures"), "{text}");
+    members[1].kill();
+    let text = wait_for_status(&members[0], 9, "only 1 of 3 voters");
+    assert!(text.contains("is unknown") && text.contains("m1 is unreachable from m0 "), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_with_a_hung_disk_closes_its_streams_and_recovers() {
+    if !can_run("a_follower_with_a_hung_disk_closes_its_streams_and_recovers", &[["strace", "-V"]])
+    {
+        return;
+    }
+    // Only fsyncs of the path `hung` block, until strace is killed. A rename starts the fault.
+    let mut members = Server::cluster(3);
+    members[..2].iter_mut().for_each(Server::start);
+    members[..2].iter().for_each(Server::wait_ready);
+    members[2].run();
+    members[2].stop("TERM");
+    let (wal, hung) = (members[2].data.join("member/wal"), members[2].data.join("hung"));
+    let segments = std::fs::read_dir(&wal).unwrap().map(|it| hung.join(it.unwrap().file_name()));
+    let paths = Vec::from_iter(segments.map(|path| format!("-P{}", path.display())));
+    let mut strace = vec!["strace", "-Dfqq", "-o/dev/null", "-etrace=fdatasync"];
+    strace.push("-einject=fdatasync:delay_enter=600s");
+    strace.extend(paths.iter().map(String::as_str));
+    crate::bad_disks::start_in(&mut members[2], &strace);
+    let (healthy, follower) = (&members[0], &members[2]);
+    follower.wait_ready();
+    let mut required = watch::Stream::open_with(&follower.client_url, true).await.unwrap();
+    let mut patient = watch::Stream::open(&follower.client_url).await;
+    required.watch(watch::one("key")).await;
+    patient.watch(watch::one("key")).await;
+
+    std::fs::rename(&wal, &hung).unwrap();
+    std::os::unix::fs::symlink(&hung, &wal).unwrap();
+    put_with_retry(&healthy.client().await, "key", "1").await;
+    wait_for_status(follower, 8, "m2 has a hung disk");
+    wait("a warning", || follower.log().contains("hung disk").then_some(()));
+    assert_eq!(required.next().await.unwrap_err().message(), "etcdserver: no leader");
+    assert!(follower.get("/readyz").1.contains("the disk makes no progress"));
+    assert_eq!(follower.get("/livez").0, 200);
+
+    let vars = members[leader(&members).await].get("/debug/vars").1;
+    let raft = &serde_json::from_str::<Value>(&vars).unwrap()["raft.status"];
+    let progress = raft["progress"].as_object().unwrap();
+    let lagging = progress.values().filter(|it| it["match"].as_u64() < raft["commit"].as_u64());
+    assert_eq!(
+        (raft["raftState"].as_str(), progress.len(), lagging.count()),
+        (Some("StateLeader"), 3, 1)
+    );
+
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", follower.pid().as_raw_nonzero()))
+            .unwrap();
+    let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:\t")?.parse().ok());
+    let tracer = rustix::process::Pid::from_raw(tracer.unwrap()).unwrap();
+    rustix::process::kill_process(tracer, rustix::process::Signal::KILL).unwrap();
+    assert_eq!(patient.events(1).await[0].kv.as_ref().unwrap().value, "1");
+    wait("readiness", || (follower.get("/readyz").0 == 200).then_some(()));
+    let mut reopened = watch::Stream::open_with(&follower.client_url, true).await.unwrap();
+    assert!(reopened.watch(watch::one("key")).await.created);
+}
+
+#[test]
+fn authentication_hides_only_the_urls_and_no_password_leaves_the_endpoints() {
+    static SEEN: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+    let mut members = Server::cluster(3);
+    let address = members[1].client_url.trim_start_matches("http://").to_owned();
+    let proxy = Proxy::filtering(address, |bytes| SEEN.lock().unwrap().extend_from_slice(bytes));
+    let advertised = format!("--advertise-client-urls=http://{}", proxy.address);
+    let mut members =
+        [members.remove(0).with("--bcrypt-cost=4"), members.remove(0).with_instead(&advertised)];
+    crate::common::cluster::start_all(&mut members);
+    for line in ["user add root:hunter2", "auth enable"] {
+        assert_eq!(run_to_exit(ctl(&members[0], line)).0, Some(0));
+    }
+    wait_for_status(&members[0], 8, "is unreachable from m0 and m1");
+    assert!(
+        SEEN.lock().unwrap().is_empty() && !members[0].get("/ui/status").1.contains("127.0.0.1")
+    );
+
+    let as_root = |member: &Server| ctl(member, "status --user root:hunter2 --command-timeout 4s");
+    wait_for(|| as_root(&members[0]), 8, "tolerates 0");
+    let seen = String::from_utf8_lossy(&SEEN.lock().unwrap()).into_owned();
+    assert!(!seen.is_empty() && !seen.contains("hunter2") && !seen.contains("http://"));
+    members[1].kill();
+    wait_for(|| as_root(&members[0]), 9, "m1 is unreachable from m0");
+}
+
+#[test]
+fn an_expiring_certificate_is_reported_until_it_is_replaced() {
+    let (ca, mut params) = (TestCa::new("ca"), tls::params("member", &LOCAL));
+    params.not_after = (SystemTime::now() + Duration::from_secs(84 * 3600)).into();
+    ca.issue_as("member", params);
+    let mut member =
+        tls::members(1, &ca.mtls_flags("member").each_ref().map(String::as_str)).remove(0);
+    member.start();
+    let status =
+        |certificate| ca.command(&QUORATE, &tls::secure(&member.client_url), certificate, "status");
+    wait_for(|| status(Some("member")), 8, "client port that expires in 3 days");
+    wait_for(|| status(None), 9, "no member has responded");
+    ca.issue("member", &LOCAL);
+    wait_for(|| status(Some("member")), 0, "tolerates 0");
+}
+
+#[test]
+fn a_lagging_backup_is_reported_without_its_url_and_other_clusters_are_rejected() {
+    let mut members = [Server::single().with("--backup-url=/dev/null/secret"), Server::single()];
+    crate::common::cluster::start_all(&mut members);
+    let text = wait_for_status(&members[0], 8, "has a backup that is lagging by");
+    assert!(!text.contains("secret"), "{text}");
+    let both = format!("status --endpoints {}", members[1].client_url);
+    wait_for(|| ctl(&members[0], &both), 128, "belong to different clusters");
+}
+
+#[test]
+fn etcd_shows_what_its_api_offers() {
+    if !is_installed("etcd_shows_what_its_api_offers") {
+        return;
+    }
+    let mut members = Vec::from_iter(Server::cluster(3).into_iter().map(Server::into_etcd));
+    members.iter_mut().for_each(Server::start);
+    let text = wait_for_status(&members[0], 0, "tolerates 1");
+    assert_eq!([text.matches("etcd API 3.").count(), text.matches("follower").count()], [3, 2]);
+    members[2].kill();
+    wait_for_status(&members[0], 8, "The state of m2 is unknown");
+    members[0].post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#);
+    wait_for_status(&members[0], 9, "the NOSPACE alarm is active");
+}
