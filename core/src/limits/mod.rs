@@ -3,8 +3,10 @@
 mod auth_queue;
 mod connections;
 mod large_requests;
+mod log_buffer;
 mod queue_load;
 mod response_memory;
+mod send_windows;
 
 pub use auth_queue::{Attempt, AuthQueue, AuthQueueFull, Source};
 pub use connections::{Connections, Entered, Full, Shares, TooFewDescriptors};
@@ -12,8 +14,14 @@ pub use large_requests::{
     LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, RECEIVING_TIME, REQUEST_WINDOW, Ticket,
     UNREAD_BYTES,
 };
+#[doc(hidden)]
+pub use large_requests::{UploadTimer, Uploader};
+#[doc(hidden)]
+pub use log_buffer::{LineKind, LogBuffer};
 pub use queue_load::Load;
 pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
+#[doc(hidden)]
+pub use send_windows::{SendProgress, SendWindows};
 
 pub use crate::compat::renamed::limits::*;
 #[allow(deprecated)]

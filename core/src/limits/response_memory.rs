@@ -96,7 +96,7 @@ enum State {
 struct Connection {
     responses: usize,
     held: ByPool<usize>,
-    /// Whether it has released memory since the last tick.
+    /// Whether it has released memory, or sent part of a small response, since the last tick.
     has_progressed: bool,
     /// Its waiting responses and their sizes, by queue position. Queues are per connection, so that
     /// a long one does not slow down the others.
@@ -213,6 +213,15 @@ impl ResponseMemory {
         if *open == 0 {
             self.connections.remove(&connection);
         }
+    }
+
+    /// Records that a response is being sent. If it is small, those that wait for its connection to
+    /// release memory are not stalled, however long the transfer takes.
+    #[doc(hidden)]
+    pub fn note_progress(&mut self, id: ResponseId) {
+        let Response { connection, state, .. } = self.responses[&id];
+        let connection = self.connections.get_mut(&connection).expect("it has a response");
+        connection.has_progressed |= (1..=self.limits.small).contains(&state.held());
     }
 
     /// Advances time. `is_stalled` returns whether a response has pending bytes, and its client has

@@ -103,6 +103,19 @@ fn a_slow_client_keeps_its_response() {
 }
 
 #[test]
+fn a_response_keeps_waiting_while_its_connection_sends_earlier_ones() {
+    let mut memory = new_memory();
+    let held = [10; 10].map(|bytes| hold(&mut memory, 1, bytes));
+    let waiting = wait(&mut memory, 1, 5);
+    for _ in 0..10 {
+        memory.note_progress(held[0]);
+        assert_eq!(stall(&mut memory, 10), []);
+    }
+    memory.note_progress(waiting);
+    assert_eq!(stall(&mut memory, 1), [(waiting, Cancel)]);
+}
+
+#[test]
 fn unread_small_responses_block_only_their_own_connection() {
     let mut memory = new_memory();
     let held = [10; 10].map(|bytes| hold(&mut memory, 1, bytes));
