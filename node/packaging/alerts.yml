@@ -11,6 +11,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped. Restart or replace the member."
 
+      # With service discovery, a member that has vanished has no `up` series.
+      - alert: QuorateMemberUnreachable
+        expr: max by (job, Remote) (etcd_network_active_peers) == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No peer is connected to member {{ $labels.Remote }}. Run `quorate ctl status`."
+
       - alert: QuorateQuorumLost
         expr: avg by (job) (up{job=~".*(etcd|quorate).*"}) <= 0.5
         for: 1m

@@ -24,6 +24,23 @@ tests:
           - exp_labels: { severity: critical, job: etcd }
             exp_annotations: { summary: "No majority of etcd is up, so writes fail. Restart the members." }
 
+  - name: c vanishes, while b loses only one link, d restarts and e is removed
+    interval: 1m
+    input_series:
+      - { series: 'etcd_network_active_peers{job="etcd", Local="a", Remote="c"}', values: 1 0x9 }
+      - { series: 'etcd_network_active_peers{job="etcd", Local="b", Remote="c"}', values: 1 0x9 }
+      - { series: 'etcd_network_active_peers{job="etcd", Local="a", Remote="b"}', values: 0x10 }
+      - { series: 'etcd_network_active_peers{job="etcd", Local="d", Remote="b"}', values: 1x10 }
+      - { series: 'etcd_network_active_peers{job="etcd", Local="a", Remote="d"}', values: 1 1 1 0 0 1x5 }
+      - { series: 'etcd_network_active_peers{job="etcd", Local="a", Remote="e"}', values: 1 0 stale }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: QuorateMemberUnreachable }
+      - eval_time: 4m
+        alertname: QuorateMemberUnreachable
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, Remote: c }
+            exp_annotations: { summary: "No peer is connected to member c. Run `quorate ctl status`." }
+
   - name: one election is not reported, but a lost or unstable leader is
     interval: 1m
     input_series:

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::common::etcd::can_run;
-use crate::common::{Server, run_to_exit};
+use crate::common::{Server, run_to_exit, wait};
 
 const RULES: &str = include_str!("../../packaging/alerts.yml");
 
@@ -30,6 +30,10 @@ fn a_member_exports_every_metric_in_the_rules() {
     member.run();
     // This metric appears with the first alarm.
     member.post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#);
+    // And this adds the metrics of a peer.
+    let learner = format!(r#"{{"peerURLs":["{}"],"isLearner":true}}"#, Server::single().peer_url);
+    member.post("/v3/cluster/member/add", &learner);
+    wait("the peer", || member.get("/metrics").1.contains("active_peers{").then_some(()));
     let (_, metrics) = member.get("/metrics");
     let is_metric = |word: &&str| {
         ["etcd_", "quorate_", "grpc_server_", "os_"].iter().any(|prefix| word.starts_with(prefix))
