@@ -284,7 +284,7 @@ impl Client {
         self.log_tls_error();
         if let Some(index) = self.leaderless().take() {
             let (_, target) = &self.endpoints[index];
-            log("warn", &format!("{target} responds with \"no leader\"; see `endpoint status`"));
+            log("warn", &format!("{target} responds with \"no leader\""));
         }
         for (endpoint, reason) in self.unreachable().iter_mut() {
             if let Some(reason) = reason.take() {

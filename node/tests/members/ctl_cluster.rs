@@ -222,3 +222,41 @@ fn timeout_reports_each_unreachable_endpoint() {
         assert_eq!(text.matches(&rejected).count(), 1, "{text}");
     }
 }
+
+#[test]
+fn a_name_selects_a_member_and_appears_in_warnings() {
+    let mut first = Server::single();
+    first.run();
+    let run = |line: &str| run_to_exit(command(&QUORATE, &[&first], line));
+    // This name is also a valid ID.
+    let mut second = Server::joining("b", |url| {
+        assert_eq!(run(&format!("member add b --learner --peer-urls={url}")).0, Some(0));
+        format!("m0={},b={url}", first.peer_url)
+    });
+    second.run();
+    wait("the promotion", || (run("member promote b").0 == Some(0)).then_some(()));
+    assert_eq!(run(&format!("member update b --peer-urls={}", second.peer_url)).0, Some(0));
+    assert_eq!(run("member remove nobody").0, Some(128));
+    assert_eq!(run("move-leader b").0, Some(0));
+    first.kill();
+    let is_named = |line: &str| line.contains("WARN") && line.contains("name=\"m0\"");
+    wait("a warning", || second.log().lines().any(is_named).then_some(()));
+    first.run();
+    wait("the removal", || ctl(&[&second], "member remove m0").status.success().then_some(()));
+    assert!(first.wait_for_exit().success());
+}
+
+#[test]
+fn without_a_quorum_endpoints_are_listed_and_timeouts_point_to_status() {
+    let mut servers = started(&[]);
+    assert!(ctl(&[&servers[0]], "put k v").status.success());
+    servers[1..].iter_mut().for_each(Server::kill);
+    for line in ["endpoint status --cluster", "endpoint health --cluster", "put k v"] {
+        let output = ctl(&[&servers[0]], &format!("{line} --command-timeout=2s"));
+        let [out, errors] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(errors.matches("`quorate ctl status`").count(), 1, "{errors}");
+        assert_eq!(out.contains(endpoint(&servers[0])), line.contains("status"), "{out}");
+        assert_eq!(errors.contains(endpoint(&servers[2])), line.contains("--cluster"), "{errors}");
+    }
+}

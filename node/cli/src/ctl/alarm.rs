@@ -74,6 +74,7 @@ pub async fn defragment(
             Ok(_) => printer
                 .line(&format!("Finished defragmenting etcd member[{endpoint}]. took {took}"))?,
             Err(Failure { text, .. }) => {
+                super::hint::explain(&text);
                 to_stderr!("Failed to defragment etcd member[{endpoint}]. took {took}. ({text})");
                 failed = true;
             }

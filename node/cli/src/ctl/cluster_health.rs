@@ -12,7 +12,7 @@ use quorate_core::types::NodeId;
 
 use super::print::Printer;
 use super::settings::Settings;
-use super::{endpoint, member};
+use super::{endpoint, hint, member};
 
 /// `cluster-health`
 pub async fn cluster_health(
@@ -39,6 +39,7 @@ pub async fn cluster_health(
                     break;
                 }
                 Some(error) => {
+                    hint::explain(&error);
                     printer.line(&format!("member {id} is unhealthy on {url}: {error}"))?;
                 }
             }

@@ -16,9 +16,9 @@ use quorate_core::store::alarm_name;
 use tokio::task::JoinSet;
 
 use super::flags::{Flag, Flags, Kind};
-use super::member;
 use super::print::Printer;
 use super::settings::Settings;
+use super::{hint, member};
 use crate::output::Format;
 
 const CLUSTER: Flag = Flag::switch("cluster", "query all cluster members instead of --endpoints");
@@ -69,10 +69,14 @@ pub async fn status(
     authenticate(settings).await?;
     let mut list = Vec::new();
     let mut failed = false;
-    for endpoint in endpoints(flags, settings).await? {
-        match status_of(&endpoint, settings).await {
+    let query = |endpoint: String, settings| async move {
+        (status_of(&endpoint, &settings).await, endpoint)
+    };
+    for (result, endpoint) in query_each(flags, settings, query).await? {
+        match result {
             Ok(status) => list.push(EndpointStatus { endpoint, status }),
             Err(failure) => {
+                hint::explain(&failure.text);
                 to_stderr!("Failed to get the status of endpoint {endpoint} ({})", failure.text);
                 failed = true;
             }
@@ -88,16 +92,8 @@ pub async fn health(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let endpoints = endpoints(flags, settings).await?;
-    // Check concurrently, since each unresponsive endpoint takes the full timeout.
-    let mut checks = JoinSet::new();
-    for (index, endpoint) in endpoints.into_iter().enumerate() {
-        let settings = settings.clone();
-        checks.spawn(async move { (index, health_of(endpoint, &settings).await) });
-    }
-    let mut list = checks.join_all().await;
-    list.sort_by_key(|(index, _)| *index);
-    let list: Vec<_> = list.into_iter().map(|(_, health)| health).collect();
+    let query = |endpoint, settings| async move { health_of(endpoint, &settings).await };
+    let list = query_each(flags, settings, query).await?;
     printer.endpoint_health(&list)?;
     if settings.format == Format::Simple {
         for EndpointHealth { endpoint, error, .. } in &list {
@@ -106,6 +102,7 @@ pub async fn health(
             }
         }
     }
+    list.iter().filter_map(|health| health.error.as_deref()).for_each(hint::explain);
     if list.iter().any(|health| health.error.is_some()) {
         return Err(Failure::new(Exit::Error, "unhealthy cluster"));
     }
@@ -134,6 +131,22 @@ pub async fn hash_kv(
     failed
 }
 
+/// Queries all endpoints concurrently, since each unresponsive one takes the full timeout.
+async fn query_each<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    flags: &Flags,
+    settings: &Settings,
+    query: impl Fn(String, Settings) -> F,
+) -> Result<Vec<T>, Failure> {
+    let mut queries = JoinSet::new();
+    for (index, endpoint) in endpoints(flags, settings).await?.into_iter().enumerate() {
+        let result = query(endpoint, settings.clone());
+        queries.spawn(async move { (index, result.await) });
+    }
+    let mut results = queries.join_all().await;
+    results.sort_by_key(|(index, _)| *index);
+    Ok(results.into_iter().map(|(_, result)| result).collect())
+}
+
 /// Authenticates up front, so that bad credentials fail the command once, not once per endpoint.
 async fn authenticate(settings: &Settings) -> Result<(), Failure> {
     if settings.login.is_some() {
@@ -156,7 +169,7 @@ pub async fn endpoints(flags: &Flags, settings: &Settings) -> Result<Vec<String>
     if !flags.bool("cluster") {
         return Ok(settings.endpoints.clone());
     }
-    let response = member::fetch_members(settings, true).await.map_err(|failure| {
+    let response = member::latest_members(settings).await.map_err(|failure| {
         let reason = failure.text;
         Failure::new(
             Exit::Error,

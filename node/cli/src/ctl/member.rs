@@ -1,17 +1,18 @@
 //! The `member` commands and `move-leader`.
 //!
 //! Difference from etcd: peer URLs may also follow the name or ID, as in etcdctl v2. `member add`
-//! then prints the v2 output.
+//! then prints the v2 output. A unique name can take the place of a member ID.
 
 use std::io::Write;
+use std::time::Duration;
 
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
-use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::cluster_client::ClusterClient;
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_common::{go, to_stderr};
 use quorate_core::api::etcdserverpb::{
-    MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
+    Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest, MoveLeaderRequest,
 };
 
@@ -19,7 +20,10 @@ use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
 use super::user::text;
-use super::{endpoint, kv};
+use super::{endpoint, hint, kv};
+
+/// How long to wait for a quorum to confirm the member list.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The flags of `member list`.
 pub static LIST: [Flag; 1] = [Flag::new(
@@ -72,7 +76,7 @@ pub async fn remove(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let [id] = args else { return Err(invalid_argument("member ID is not provided")) };
-    let id = member_id(&text(id)?)?;
+    let id = member_id(&text(id)?, settings).await?;
     let response = Client::new(settings)?
         .call(RetryPolicy::Never, |channel| async move {
             ClusterClient::new(channel).member_remove(MemberRemoveRequest { id }).await
@@ -89,7 +93,7 @@ pub async fn update(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let (id, peer_ur_ls) = name_and_peer_urls(flags, args, "member ID is not provided")?;
-    let id = member_id(&id)?;
+    let id = member_id(&id, settings).await?;
     let response = Client::new(settings)?
         .call(RetryPolicy::Never, |channel| {
             let request = MemberUpdateRequest { id, peer_ur_ls: peer_ur_ls.clone() };
@@ -106,7 +110,7 @@ pub async fn promote(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let [id] = args else { return Err(invalid_argument("member ID is not provided")) };
-    let id = member_id(&text(id)?)?;
+    let id = member_id(&text(id)?, settings).await?;
     let response = Client::new(settings)?
         .call(RetryPolicy::Never, |channel| async move {
             ClusterClient::new(channel).member_promote(MemberPromoteRequest { id }).await
@@ -139,10 +143,41 @@ fn name_and_peer_urls(
     Ok((text(first)?, urls))
 }
 
-fn member_id(text: &str) -> Result<u64, Failure> {
-    go::parse_unsigned_hex(text).map_err(|error| {
-        invalid_argument(&format!("bad member ID arg ({error}), expecting ID in Hex"))
-    })
+async fn member_id(text: &str, settings: &Settings) -> Result<u64, Failure> {
+    let id = go::parse_unsigned_hex(text)
+        .map_err(|error| format!("bad member ID arg ({error}), expecting ID in Hex"));
+    resolve(text, id, settings).await
+}
+
+/// Resolves an ID or a name. `id` is the result of parsing `text`, with etcdctl's error.
+async fn resolve(text: &str, id: Result<u64, String>, settings: &Settings) -> Result<u64, Failure> {
+    let members = match latest_members(settings).await {
+        Ok(response) => response.members,
+        Err(failure) if hint::is_timeout(&failure.text) => return Err(failure),
+        // An ID does not depend on the permission to list members.
+        Err(failure) => return id.map_err(|_| failure),
+    };
+    match matching(&members, text, id.as_ref().ok().copied()).as_slice() {
+        [] => id.map_err(|error| {
+            to_stderr!("No member is named {text:?}; see `member list`.");
+            invalid_argument(&error)
+        }),
+        [id] => Ok(*id),
+        ids => {
+            let ids = ids.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>().join(", ");
+            Err(invalid_argument(&format!("several members are named {text:?}; use an ID: {ids}")))
+        }
+    }
+}
+
+/// Returns the member with this ID if there is one, and otherwise all with this name.
+fn matching(members: &[Member], name: &str, id: Option<u64>) -> Vec<u64> {
+    if let Some(member) = members.iter().find(|member| Some(member.id) == id) {
+        return vec![member.id];
+    }
+    // An unset shell variable must not select a member that has no name yet.
+    let named = members.iter().filter(|member| !name.is_empty() && member.name == name);
+    named.map(|member| member.id).collect()
 }
 
 fn invalid_argument(text: &str) -> Failure {
@@ -172,6 +207,13 @@ pub async fn fetch_members(
         .await
 }
 
+/// Fetches the current member list or, without a quorum, the list that one member has.
+pub async fn latest_members(settings: &Settings) -> Result<MemberListResponse, Failure> {
+    let local = fetch_members(settings, false).await?;
+    let confirmed = tokio::time::timeout(QUORUM_TIMEOUT, fetch_members(settings, true)).await;
+    Ok(confirmed.ok().and_then(Result::ok).unwrap_or(local))
+}
+
 /// `move-leader <id>`
 ///
 /// Only the leader accepts this request, so it must be among the endpoints.
@@ -183,8 +225,8 @@ pub async fn move_leader(
     let [target] = args else {
         return Err(invalid_argument("move-leader command needs 1 argument"));
     };
-    let target_id = go::parse_unsigned_hex(&String::from_utf8_lossy(target))
-        .map_err(|error| invalid_argument(&error))?;
+    let target = String::from_utf8_lossy(target);
+    let target_id = resolve(&target, go::parse_unsigned_hex(&target), settings).await?;
     for endpoint in &settings.endpoints {
         let status = endpoint::status_of(endpoint, settings).await?;
         let id = status.header.map_or(0, |header| header.member_id);
@@ -203,4 +245,20 @@ pub async fn move_leader(
         "no leader endpoint given at [{}]",
         settings.endpoints.join(" ")
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_existing_id_takes_precedence_over_a_name() {
+        let members = [(0xa, "b"), (1, "a"), (2, "twin"), (3, "twin"), (4, "")]
+            .map(|(id, name)| Member { id, name: name.to_owned(), ..Member::default() });
+        for (text, ids) in
+            [("a", &[0xa][..]), ("b", &[0xa]), ("twin", &[2, 3]), ("c", &[]), ("", &[])]
+        {
+            assert_eq!(matching(&members, text, go::parse_unsigned_hex(text).ok()), ids, "{text}");
+        }
+    }
 }

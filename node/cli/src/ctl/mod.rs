@@ -19,6 +19,7 @@ mod elect;
 mod endpoint;
 mod find;
 mod flags;
+mod hint;
 mod keep_alive;
 mod kv;
 mod lease;
@@ -58,7 +59,9 @@ use crate::invocation::{display_name, finish};
 pub fn run(args: &[OsString]) -> ExitCode {
     let (found, args) = find::find(args);
     match found {
-        Found::Command(command) => finish(run_command(command, &args)),
+        Found::Command(command) => {
+            finish(run_command(command, &args).inspect_err(|failure| hint::explain(&failure.text)))
+        }
         Found::Group(word) => finish(print_group_help(word, &args)),
         Found::Unknown(word) => {
             let suggestion = find::suggest(&word).map_or(String::new(), |suggestion| {

@@ -77,7 +77,8 @@ impl DiskHealth {
         }
         if let Some((target, latency)) = output.slow_transfer {
             let fsync = TICK * u32::try_from(latency.0).unwrap_or(u32::MAX);
-            tracing::warn!(%target, ?fsync, "slow disk: transferring leadership");
+            let name = member.names.get(target);
+            tracing::warn!(%target, name, ?fsync, "slow disk: transferring leadership");
         }
         if output.is_report_due {
             for (peer, link) in &*peers.links() {

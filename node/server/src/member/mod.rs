@@ -11,6 +11,7 @@ mod disk_health;
 mod drain;
 pub mod etcd_log;
 mod loads;
+mod names;
 pub mod queues;
 mod releases;
 mod store_mut;
@@ -38,6 +39,7 @@ use self::calls::Calls;
 use self::disk_health::{HUNG, PeerReports};
 use self::drain::Drain;
 use self::loads::ValueLoader;
+use self::names::MemberNames;
 use self::queues::inbox::{Inbox, Sleeper};
 use self::queues::waiters::{PendingRequest, RunContext, Waiters};
 use self::releases::KnownReleases;
@@ -94,6 +96,7 @@ pub struct Member {
     pub watchers: Arc<Watchers>,
     /// Which releases the members run.
     pub releases: KnownReleases,
+    pub names: MemberNames,
     pub auth: Authenticator,
     /// Storage usage and limits.
     pub space: Space,
@@ -171,6 +174,7 @@ impl Member {
             status,
             watchers: Arc::new(Watchers::new()),
             releases: KnownReleases::new(config.id),
+            names: MemberNames::new(&store),
             auth,
             space,
             peer_disks: PeerReports::default(),
@@ -280,6 +284,7 @@ impl Member {
         if should_warn {
             tracing::warn!(
                 %from,
+                name = self.names.get(from),
                 "dropping peer messages: the receive queue is full"
             );
         }
@@ -337,6 +342,7 @@ impl Member {
     /// Handles a membership change in `store`.
     pub fn on_members_changed(&self, store: &Store) {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
+        self.names.update(store);
         self.members_changed.notify_one();
         self.releases.forget_removed(store);
         if store.has_removed(self.identity.member) {

@@ -166,7 +166,7 @@ pub fn respond(
     }
     // A handshake for another member can also show that this one is stale.
     let checked = identity_check::check(member, hello.as_ref());
-    log_wrong_recipient(incoming, member.identity);
+    log_wrong_recipient(incoming, member);
     incoming.check(member.identity)?;
     let mut response = checked
         .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(incoming.to)))
@@ -177,11 +177,13 @@ pub fn respond(
 }
 
 /// Logs etcd's line if peers expect another member at this address, as after a replacement.
-fn log_wrong_recipient(incoming: Handshake, own: Identity) {
+fn log_wrong_recipient(incoming: Handshake, member: &Member) {
+    let own = member.identity;
     let Identity { cluster, member: expected } = incoming.recipient();
     let is_wrong = cluster == own.cluster && expected != own.member;
     if is_wrong && LOGGED.replace(Some(expected)) != Some(expected) {
-        tracing::warn!(peer = %incoming.from, %expected, "ignored streaming request; ID mismatch");
+        let (peer, name) = (incoming.from, member.names.get(incoming.from));
+        tracing::warn!(%peer, name, %expected, "ignored streaming request; ID mismatch");
     }
 }
 

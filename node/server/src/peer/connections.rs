@@ -170,22 +170,27 @@ impl PeerConnections {
     }
 
     fn log(&self, event: LinkNotice) {
-        let peer = self.link.peer;
+        let (peer, name) = (self.link.peer, self.member.names.get(self.link.peer));
         match event {
             LinkNotice::Unreached { address, why: reason } => {
                 let url = self.link.urls().get(address).cloned();
                 let error = reason.contains(OTHER_CLUSTER).then_some("cluster ID mismatch");
-                tracing::warn!(%peer, url, error, "cannot connect to peer: {reason}");
+                tracing::warn!(%peer, name, url, error, "cannot connect to peer: {reason}");
             }
             LinkNotice::Detour => {
                 tracing::info!(%peer, "routing messages over the connection that the peer opened");
             }
-            LinkNotice::Reached => tracing::info!(%peer, "peer became active"),
+            LinkNotice::Reached => tracing::info!(%peer, name, "peer became active"),
             LinkNotice::Lost(reason) => {
-                tracing::info!(%peer, "lost TCP streaming connection with remote peer: {reason}");
+                tracing::info!(
+                    %peer,
+                    name,
+                    "lost TCP streaming connection with remote peer: {reason}"
+                );
             }
             LinkNotice::OneWay => tracing::warn!(
                 %peer,
+                name,
                 "peer is reachable, but has not connected to this member for {} s: check that it \
                  can reach this member's --initial-advertise-peer-urls",
                 self.link.dialer.scale().number(10)

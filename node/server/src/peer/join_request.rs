@@ -61,7 +61,8 @@ fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, PeerR
     match member.directory.with(|it| it.on_join_request(&introduction, &member.store(), term)) {
         startup::JoinReply::Refused(reason) => {
             let rejection = directory_headers::rejection(from, reason);
-            tracing::warn!(peer = %from, "rejected a join request: {}", rejection.text);
+            let name = member.names.get(from);
+            tracing::warn!(peer = %from, name, "rejected a join request: {}", rejection.text);
             Err(rejection)
         }
         reply => {

@@ -71,7 +71,8 @@ impl<'a> Reader<'a> {
 
     fn reject(&self, violation: String) -> String {
         self.link.metrics.received.dropped.add(1);
-        tracing::warn!(peer = %self.link.peer, "closed a peer stream: {violation}");
+        let name = self.member.names.get(self.link.peer);
+        tracing::warn!(peer = %self.link.peer, name, "closed a peer stream: {violation}");
         // This is only for the peer's log output, so it may be dropped.
         let _ = self.connection.writer.send(self.connection.framing.close(&violation));
         violation
@@ -189,7 +190,8 @@ impl From<CodecError> for Disconnect {
 
 fn on_probe_response(member: &Member, peer: NodeId, time: u64) {
     if member.directory.processes().on_probe_response(peer, time) {
-        tracing::warn!(%peer, "{}", deferral::describe(member, peer, Deferral::Duplicate));
+        let name = member.names.get(peer);
+        tracing::warn!(%peer, name, "{}", deferral::describe(member, peer, Deferral::Duplicate));
     }
 }
 

@@ -106,7 +106,8 @@ impl CheckDriver {
                 match output {
                     HashCheckOutput::Ask(request) => self.request_hash(request),
                     HashCheckOutput::Differs(member) => {
-                        tracing::error!(%member, "keyspace hash differs from other members");
+                        let name = self.member.names.get(member);
+                        tracing::error!(%member, name, "keyspace hash differs from other members");
                         wrong.push(member);
                     }
                     HashCheckOutput::Compared(members) => {
@@ -154,6 +155,7 @@ async fn raise_alarm(member: &Member, wrong: NodeId) {
     };
     let call = Call { caller: Caller::System, request: Request::Alarm(request) };
     if let Err(error) = member.calls().call(call).await {
-        tracing::warn!(member = %wrong, "cannot raise the CORRUPT alarm: {error}");
+        let name = member.names.get(wrong);
+        tracing::warn!(member = %wrong, name, "cannot raise the CORRUPT alarm: {error}");
     }
 }

@@ -212,7 +212,7 @@ fn log(
             let is_for_space = chunk.offset == 0 && matches!(reason, SnapshotRejection::NoRoom(_));
             let pause = member.space.describe_pause().filter(|_| is_for_space);
             let reason = pause.unwrap_or_else(|| reason.to_string());
-            tracing::error!(%from, "rejected {chunk}: {reason}");
+            tracing::error!(%from, name = member.names.get(*from), "rejected {chunk}: {reason}");
         }
         None if chunk.last => tracing::info!(%from, %snapshot, bytes, "received a snapshot"),
         None => {}

@@ -1,0 +1,30 @@
+//! The members' names, for log output. They are a copy, because the threads that log about peers
+//! must not wait for the store.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use quorate_core::store::Store;
+use quorate_core::types::NodeId;
+
+/// The names of current members, and of those removed since startup.
+#[derive(Default)]
+pub struct MemberNames(Mutex<BTreeMap<NodeId, String>>);
+
+impl MemberNames {
+    pub fn new(store: &Store) -> Self {
+        let names = Self::default();
+        names.update(store);
+        names
+    }
+
+    pub fn update(&self, store: &Store) {
+        let named = store.members().iter().filter(|member| !member.name.is_empty());
+        self.0.lock().extend(named.map(|member| (NodeId(member.id), member.name.clone())));
+    }
+
+    /// Returns `None` for an unknown member, or an added one that has never started.
+    pub fn get(&self, member: NodeId) -> Option<String> {
+        self.0.lock().get(&member).cloned()
+    }
+}
