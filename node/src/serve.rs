@@ -38,7 +38,7 @@ fn finish(served: Result<(), String>) -> ExitCode {
 
 fn serve(config: MemberConfig) -> Result<(), String> {
     logging::start(&config.log)?;
-    abort_on_panic();
+    logging::outputs::abort_on_panic();
     descriptors::raise()?;
     allocator::return_freed_memory()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -95,13 +95,4 @@ fn exit_on_failure(error: &Error) {
     }
     logging::report_fatal(error);
     exit(1);
-}
-
-/// Aborts the process on any panic, so that other threads cannot continue with inconsistent state.
-fn abort_on_panic() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        print(panic);
-        std::process::abort();
-    }));
 }

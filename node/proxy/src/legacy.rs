@@ -29,6 +29,7 @@ const MAX_MESSAGE_BYTES: usize = 33 << 20;
 /// Runs the proxy until SIGTERM or SIGINT.
 pub fn run(config: &ProxyConfig) -> Result<(), String> {
     logging::start(&config.log)?;
+    logging::outputs::abort_on_panic();
     config.remarks.iter().for_each(|remark| tracing::info!("{}", remark.text));
     let mut peer_tls = config.peer_tls.complete(&config.data_dir, "peer")?;
     peer_tls.anonymous_unless =

@@ -81,6 +81,7 @@ fn finish(served: Result<(), String>) -> ExitCode {
 }
 
 fn init_logging(level: LevelFilter) -> Result<(), String> {
+    logging::outputs::abort_on_panic();
     let outputs = vec![Output::Stderr];
     logging::start(&LogConfig { level, format: None, outputs, rotation: None })
 }

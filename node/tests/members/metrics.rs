@@ -347,3 +347,15 @@ fn both_disks_report_their_space() {
         assert!(0.0 < writable && writable < free && free < size, "{writable} {free} {size}");
     }
 }
+
+#[test]
+fn the_release_is_reported_even_without_a_quorum() {
+    let mut member = Server::cluster(3).remove(0);
+    member.start();
+    let (_, page) = wait("its port", || member.try_get("/metrics").ok());
+    assert!(page.contains(concat!(
+        "quorate_build_info{version=\"",
+        env!("CARGO_PKG_VERSION"),
+        "\"} 1"
+    )));
+}

@@ -8,31 +8,6 @@
 //! its place.
 
 use std::borrow::Cow;
-use std::io::{self, Write};
-
-use tracing_subscriber::fmt::MakeWriter;
-
-/// Wraps a writer or a `MakeWriter` to redact credentials. Each write must be a complete line.
-pub struct Redacting<W>(pub W);
-
-impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Redacting<M> {
-    type Writer = Redacting<M::Writer>;
-
-    fn make_writer(&'a self) -> Self::Writer {
-        Redacting(self.0.make_writer())
-    }
-}
-
-impl<W: Write> Write for Redacting<W> {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0.write_all(without_credentials(&String::from_utf8_lossy(line)).as_bytes())?;
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
-}
 
 /// Replaces private keys and the credentials in URLs with `***`. A line of JSON stays valid.
 pub fn without_credentials(text: &str) -> Cow<'_, str> {

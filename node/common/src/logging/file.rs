@@ -26,7 +26,7 @@ struct Rotator {
     backups: Backups,
 }
 
-/// A log file. Each write must be a complete line.
+/// A log file. Each write must be a complete line, or the rest of one.
 pub struct LogFile {
     path: PathBuf,
     file: File,
@@ -82,12 +82,10 @@ fn open(path: &Path) -> io::Result<(File, (u64, u64))> {
 }
 
 impl Write for LogFile {
-    /// Writes the entire line, or fails.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         // On failure, keep writing to the open file.
         let _ = self.prepare(line.len());
-        self.file.write_all(line)?;
-        Ok(line.len())
+        self.file.write(line)
     }
 
     fn flush(&mut self) -> io::Result<()> {

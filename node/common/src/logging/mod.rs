@@ -6,11 +6,16 @@
 //! ```
 //! Use `info` for events in the member's life cycle, `warn` for anything that needs an operator's
 //! attention, and `debug` for every input and output of consensus.
+//!
+//! Each output has a buffer and a thread (`sink.rs`), so logging never blocks.
 
 mod backups;
 mod credentials;
 mod file;
 mod json;
+#[doc(hidden)]
+pub mod outputs;
+mod sink;
 mod stderr;
 pub mod throttle;
 
@@ -20,21 +25,20 @@ pub use self::file::Rotation;
 pub use self::json::JsonLines;
 
 use std::fmt;
-use std::io::{self, IsTerminal};
-use std::path::PathBuf;
-use std::sync::Mutex;
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use time::OffsetDateTime;
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
-use self::credentials::Redacting;
 use self::file::LogFile;
+use self::sink::Sink;
 pub use crate::compat::logging::*;
-use crate::to_stderr;
 
 /// The logging configuration.
 #[derive(Clone, Debug)]
@@ -87,10 +91,17 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
     let filter = filter.with_target(REQUESTS, LevelFilter::INFO.max(level));
     let is_on_terminal = config.outputs == [Output::Stderr] && io::stderr().is_terminal();
     IS_ON_TERMINAL.store(is_on_terminal, Ordering::Relaxed);
-    let mut layers = Vec::with_capacity(config.outputs.len());
+    let stderr = open_standard("stderr", io::stderr())?;
+    let (mut layers, mut sinks) = (Vec::new(), Vec::new());
     for output in &config.outputs {
-        let (writer, is_terminal) = output.open(config.rotation.as_ref())?;
-        let lines = tracing_subscriber::fmt::layer().with_writer(Redacting(writer));
+        let (sink, is_terminal) = match output {
+            Output::Stderr => stderr.clone(),
+            Output::Stdout => open_standard("stdout", io::stdout())?,
+            Output::File(path) => open_file(path, config.rotation.clone())
+                .map_err(|error| format!("--log-outputs: {}: {error}", path.display()))?,
+        };
+        sinks.push(sink.clone());
+        let lines = tracing_subscriber::fmt::layer().with_writer(sink);
         let default_format =
             if is_terminal && !is_called_etcd() { Format::Text } else { Format::Json };
         layers.push(match config.format.unwrap_or(default_format) {
@@ -99,7 +110,9 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
         });
     }
     // This fails only if a subscriber is already installed.
-    let _ = tracing_subscriber::registry().with(layers).with(filter).try_init();
+    if tracing_subscriber::registry().with(layers).with(filter).try_init().is_ok() {
+        outputs::install(sinks, stderr.0);
+    }
     Ok(())
 }
 
@@ -108,21 +121,30 @@ fn is_called_etcd() -> bool {
     std::env::args_os().next().is_some_and(|program| PathBuf::from(program).ends_with("etcd"))
 }
 
-impl Output {
-    /// Returns a writer for this output, and whether it is a terminal.
-    fn open(&self, rotation: Option<&Rotation>) -> Result<(BoxMakeWriter, bool), String> {
-        Ok(match self {
-            Self::Stderr => (BoxMakeWriter::new(io::stderr), io::stderr().is_terminal()),
-            Self::Stdout => (BoxMakeWriter::new(io::stdout), io::stdout().is_terminal()),
-            Self::File(path) => {
-                let file = LogFile::open(path, rotation.cloned());
-                let file =
-                    file.map_err(|error| format!("--log-outputs: {}: {error}", path.display()))?;
-                let is_terminal = file.file().is_terminal();
-                (BoxMakeWriter::new(Mutex::new(file)), is_terminal)
-            }
-        })
-    }
+/// Returns a sink for stdout or stderr, and whether that is a terminal.
+fn open_standard(name: &str, stream: impl AsFd + Send + 'static) -> Result<(Sink, bool), String> {
+    let is_terminal = stream.as_fd().is_terminal();
+    // A blocked write must not hold the standard library's lock on the stream.
+    let sink = Sink::start(name.to_owned(), move |line| Ok(rustix::io::write(&stream, line)?));
+    Ok((sink.map_err(|error| format!("cannot start threads: {error}"))?, is_terminal))
+}
+
+/// Returns a sink for a file, and whether that is a terminal.
+fn open_file(path: &Path, rotation: Option<Rotation>) -> io::Result<(Sink, bool)> {
+    // Opening a FIFO blocks until it has a reader, so that is left to the sink's thread.
+    let mut file = if path.metadata().is_ok_and(|data| data.file_type().is_fifo()) {
+        rustix::fs::access(path, rustix::fs::Access::WRITE_OK)?;
+        None
+    } else {
+        Some(LogFile::open(path, rotation.clone())?)
+    };
+    let is_terminal = file.as_ref().is_some_and(|file| file.file().is_terminal());
+    let path = path.to_owned();
+    let sink = Sink::start(path.display().to_string(), move |line| match &mut file {
+        Some(file) => file.write(line),
+        None => file.insert(LogFile::open(&path, rotation.clone())?).write(line),
+    })?;
+    Ok((sink, is_terminal))
 }
 
 /// Formats a timestamp to the millisecond, with the given separator between hours, minutes and
@@ -142,5 +164,5 @@ pub fn report_fatal(reason: impl fmt::Display) {
     if !IS_ON_TERMINAL.load(Ordering::Relaxed) {
         tracing::error!("{reason}");
     }
-    to_stderr!("quorate: {reason}");
+    outputs::print_fatal(format!("quorate: {reason}"));
 }

@@ -1,10 +1,11 @@
-//! Process metrics from `/proc`. They are omitted on systems without it.
+//! Process metrics of members and proxies. Those from `/proc` are omitted on systems without it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::exposition::Page;
+use super::exposition::{Page, label};
 use crate::platform::procfs::{self, HERTZ, cpu, field, number_behind};
+use crate::{logging, version};
 
 /// The number of allocations, if the binary's allocator counts them.
 pub static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
@@ -50,6 +51,10 @@ impl Process {
 
     /// Adds the metrics to a scrape.
     pub fn show(&self, page: &mut Page) {
+        let help = "Always 1; the label is the Quorate release.";
+        page.gauges("quorate_build_info", help, [(vec![label("version", version::OWN)], 1)]);
+        let help = "Log lines that were dropped because an output was blocked or failed.";
+        page.counter("quorate_log_lines_dropped_total", help, logging::outputs::dropped_lines());
         if !procfs::EXISTS {
             return;
         }

@@ -82,7 +82,7 @@ async fn forward_requests(
             Ok(Some(request)) => {
                 if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
                     member.prepare_watch(&client, create).await;
-                    log_watch(&client, create);
+                    Box::pin(log_watch(&client, create)).await;
                 }
                 let Some(input) = WatchInput::of_request(stream, request) else { continue };
                 if watchers.inbox.offer(HubTask::Input(input), Urgency::Immediate).is_err() {

@@ -201,7 +201,9 @@ impl<'a> Calls<'a> {
 
     /// Waits until a call is admitted or rejected.
     pub async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
-        requests::note_call(call);
+        if let Some(log_space) = requests::note_call(call) {
+            log_space.await;
+        }
         loop {
             match call.admission(self.admission_state(call)) {
                 Admission::Enter => return Ok(()),

@@ -5,6 +5,7 @@ pub mod dns;
 pub mod etcd;
 pub mod front;
 pub mod lease;
+mod log_threads;
 pub mod ports;
 pub mod proxy;
 pub mod python;
@@ -236,6 +237,7 @@ impl Server {
 
     /// Returns the member's log output.
     pub fn log(&self) -> String {
+        self.process.iter().for_each(log_threads::settle);
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 

@@ -10,13 +10,17 @@
 //! ready, or when the client gives up, because a write may be applied even then. A request that is
 //! not logged allocates nothing.
 //!
-//! Invariant: a line contains no value, password, password hash or token.
+//! Invariants:
+//! - A line contains no value, password, password hash or token.
+//! - With `--log-requests`, a response waits until its line is written, and no request starts
+//!   while a log buffer is full. Otherwise clients that retry would grow it without limit.
 
 mod describe;
 mod outcome;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -24,7 +28,7 @@ use clap::ValueEnum;
 use http::{Method as HttpMethod, Request, Response};
 use parking_lot::Mutex;
 use quorate_common::grpc::protocol::is_grpc;
-use quorate_common::logging::REQUESTS;
+use quorate_common::logging::{REQUESTS, outputs};
 use quorate_common::net::remote::Remote;
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::{Credentials, Subject};
@@ -64,6 +68,9 @@ const READS: [&str; 22] = [
     "Watch",
 ];
 
+/// The methods that must be decoded to know whether they write.
+const MAY_READ: [&str; 2] = ["/etcdserverpb.KV/Txn", "/etcdserverpb.Maintenance/Alarm"];
+
 /// The length at which the name of an unknown method is truncated.
 const MAX_METHOD: usize = 100;
 
@@ -97,6 +104,8 @@ struct Line {
 #[derive(Default)]
 struct Notes {
     is_read: bool,
+    /// Whether the log buffers have had space for it. Until then, it has no effect.
+    is_admitted: bool,
     /// None unless the request was decoded and reached the router.
     credentials: Option<Credentials>,
     /// The user, if it is known without the credentials.
@@ -138,51 +147,60 @@ pub fn follow(
 ) -> BoxFuture<Response<Body>, Infallible> {
     let Some(mut logged) = logged else { return response };
     Box::pin(async move {
-        let Ok(response) = CURRENT.scope(Some(Arc::clone(&logged.line)), response).await;
+        let line = Arc::clone(&logged.line);
+        if !MAY_READ.contains(&line.method.as_str()) {
+            line.admit().await;
+        }
+        let Ok(response) = CURRENT.scope(Some(Arc::clone(&line)), response).await;
+        line.admit().await; // It may have been rejected before it made a call.
         logged.finish(&response);
+        drop(logged);
+        line.written().await;
         Ok(response)
     })
 }
 
 /// Lets a task that the current request spawns add to its line.
 pub fn inherit<F: Future>(task: F) -> impl Future<Output = F::Output> {
-    CURRENT.scope(CURRENT.try_with(Option::clone).ok().flatten(), task)
+    CURRENT.scope(current(), task)
 }
 
 /// Notes a call of the current request. If it makes several, the line describes the first that has
-/// any details.
-pub fn note_call(call: &Call) {
-    with_line(|line| {
-        let Caller::Client { credentials, .. } = &call.caller else { return };
-        let mut notes = line.notes.lock();
-        if notes.credentials.replace(credentials.clone()).is_none() {
-            notes.is_read |= only_reads(&call.request);
-        }
-        if let RouterRequest::LogIn { user, .. } = &call.request {
-            notes.user = Some(user.as_str().into());
-        }
-        if notes.request.is_none() && line.member.log_requests.level(notes.is_read).is_some() {
-            notes.request = describe::request(&call.request, || line.member.store());
-        }
-    });
+/// any details. The call must await the returned future, if any.
+pub fn note_call(call: &Call) -> Option<Pin<Box<impl Future<Output = ()> + use<>>>> {
+    let line = current()?;
+    let Caller::Client { credentials, .. } = &call.caller else { return None };
+    let mut notes = line.notes.lock();
+    if notes.credentials.replace(credentials.clone()).is_none() {
+        notes.is_read |= only_reads(&call.request);
+    }
+    if let RouterRequest::LogIn { user, .. } = &call.request {
+        notes.user = Some(user.as_str().into());
+    }
+    if notes.request.is_none() && line.member.log_requests.level(notes.is_read).is_some() {
+        notes.request = describe::request(&call.request, || line.member.store());
+    }
+    let is_admitted = notes.is_admitted;
+    drop(notes);
+    (!is_admitted).then(|| Box::pin(async move { line.admit().await }))
 }
 
 /// Notes the result of a call of the current request.
 pub fn note_response(response: &RouterResponse) {
-    with_line(|line| line.notes.lock().effect.note(response));
+    current().inspect(|line| line.notes.lock().effect.note(response));
 }
 
 /// Logs the creation of a watcher on the current stream.
-pub fn log_watch(client: &Subject, create: &WatchCreateRequest) {
-    with_line(|stream| {
-        let Line { member, method, remote, .. } = stream;
-        let (outcome, effect) = outcome::of_watch(&member.store(), client, create);
-        let user = client.login().map(|login| Arc::clone(&login.user));
-        let request = Some(describe::watch(create));
-        let notes = Mutex::new(Notes { is_read: true, credentials: None, user, request, effect });
-        let (member, method) = (Arc::clone(member), method.clone());
-        Line { member, method, remote: *remote, begin: Instant::now(), notes }.write(&outcome);
-    });
+pub async fn log_watch(client: &Subject, create: &WatchCreateRequest) {
+    let Some(stream) = current() else { return };
+    let Line { member, method, remote, .. } = &*stream;
+    let (outcome, effect) = outcome::of_watch(&member.store(), client, create);
+    let user = client.login().map(|login| Arc::clone(&login.user));
+    let request = Some(describe::watch(create));
+    let notes = Mutex::new(Notes { is_read: true, user, request, effect, ..Notes::default() });
+    let (member, method) = (Arc::clone(member), method.clone());
+    Line { member, method, remote: *remote, begin: Instant::now(), notes }.write(&outcome);
+    stream.written().await;
 }
 
 /// Whether a request of a method that can write does not.
@@ -191,9 +209,9 @@ fn only_reads(request: &RouterRequest) -> bool {
         || matches!(request, RouterRequest::Txn(txn) if txn_kind(txn) != TxnKind::Write)
 }
 
-fn with_line(work: impl FnOnce(&Line)) {
+fn current() -> Option<Arc<Line>> {
     // Outside of a logged request, the variable is not set.
-    let _ = CURRENT.try_with(|line| line.as_deref().map(work));
+    CURRENT.try_with(Option::clone).ok().flatten()
 }
 
 impl Logged {
@@ -225,11 +243,35 @@ impl Logged {
 
 impl Drop for Logged {
     fn drop(&mut self) {
-        self.line.write(&self.outcome);
+        if !self.line.needs_admission() || outputs::admits_requests() {
+            self.line.write(&self.outcome);
+        }
     }
 }
 
 impl Line {
+    /// Whether `--log-requests` selects it. Lines of the debug level may be dropped.
+    fn is_required(&self) -> bool {
+        self.member.log_requests.level(self.notes.lock().is_read) == Some(Level::INFO)
+    }
+
+    fn needs_admission(&self) -> bool {
+        self.is_required() && !self.notes.lock().is_admitted
+    }
+
+    async fn admit(&self) {
+        if self.needs_admission() {
+            outputs::admit_request().await;
+            self.notes.lock().is_admitted = true;
+        }
+    }
+
+    async fn written(&self) {
+        if self.is_required() {
+            outputs::written().await;
+        }
+    }
+
     fn write(&self, outcome: &Outcome) {
         let notes = self.notes.lock();
         let Some(level) = self.member.log_requests.level(notes.is_read) else { return };
