@@ -135,6 +135,7 @@ mod secrets;
 mod shutdown;
 mod single;
 mod slow;
+mod slow_clients;
 mod slow_links;
 mod snapshot;
 mod sockets;

@@ -12,12 +12,12 @@ use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{LargeRequests, RECEIVING_TIME};
+use quorate_core::limits::LargeRequests;
 use tonic::Status;
 
 use super::framing::PREFIX;
 use super::protocol::status;
-use super::request_body::{Share, after};
+use super::request_body::Share;
 
 /// Returns the decompressed messages of `body`, each with its prefix and at most `limit` bytes
 /// long.
@@ -67,10 +67,11 @@ impl Reader {
         // maximum before it is read.
         let (is_compressed, is_large) = (flag == 1, LargeRequests::is_large(length));
         self.share.enter(if is_compressed && is_large { limit } else { length }).await?;
+        let stalled = self.share.stalled();
         let payload = tokio::select! {
             biased;
             payload = self.read(length) => payload?,
-            () = after(RECEIVING_TIME) => return Err(status(Unavailable::Timeout)),
+            () = stalled => return Err(status(Unavailable::Timeout)),
         };
         if !is_compressed {
             return framed(&payload[..], length);

@@ -15,12 +15,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt};
 use http::{HeaderMap, HeaderName};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use quorate_core::api::Unavailable;
 use quorate_core::limits::{
-    LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, RECEIVING_TIME, Ticket,
+    LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, Ticket, UploadTimer,
 };
 use quorate_core::types::Ticks;
 use tokio::time::{Sleep, sleep};
@@ -32,12 +33,17 @@ use super::protocol::status;
 use crate::clock::TICK;
 pub use crate::compat::grpc_request_body::*;
 use crate::metrics::values::Counter;
+use crate::net::traffic::Flow;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// The memory budget shared by the large requests of all clients.
 #[derive(Clone)]
-pub struct RequestBudget(Arc<Mutex<LargeRequests>>);
+pub struct RequestBudget {
+    requests: Arc<Mutex<LargeRequests>>,
+    /// The connection that reservations are charged to.
+    flow: Flow,
+}
 
 /// One request's reservation in the budget. Dropping the last clone releases it.
 #[derive(Clone)]
@@ -81,25 +87,26 @@ pub struct RequestBody {
     /// A chunk that `only_message` read but did not consume.
     peeked: Option<Bytes>,
     /// A chunk whose message is waiting for admission.
-    held: Option<(Bytes, Waiting)>,
+    held: Option<(Bytes, BoxFuture<'static, Result<(), Status>>)>,
     /// The deadline for receiving the current large message. For a unary call it also covers the
     /// end of the request.
-    deadline: Option<Pin<Box<Sleep>>>,
-}
-
-struct Waiting {
-    pause: Pin<Box<Sleep>>,
-    /// The total wait once `pause` has elapsed.
-    time: Ticks,
+    deadline: Option<BoxFuture<'static, ()>>,
 }
 
 impl Default for RequestBudget {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(LargeRequests::new(RECEIVING_BYTES))))
+        let requests = Arc::new(Mutex::new(LargeRequests::new(RECEIVING_BYTES)));
+        Self { requests, flow: Flow::default() }
     }
 }
 
 impl RequestBudget {
+    /// Returns the same budget, for a request on this connection.
+    #[doc(hidden)]
+    pub fn for_flow(&self, flow: Flow) -> Self {
+        Self { requests: Arc::clone(&self.requests), flow }
+    }
+
     /// Wraps `body` in admission control. The caller must keep the returned share until it
     /// responds.
     ///
@@ -145,7 +152,7 @@ impl RequestBudget {
     }
 
     fn lock(&self) -> MutexGuard<'_, LargeRequests> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -158,36 +165,49 @@ impl Share {
     /// Releases the previous reservation, and waits until `bytes` are reserved for the next
     /// message.
     pub async fn enter(&self, bytes: usize) -> Result<(), Status> {
-        let mut waited = Ticks(0);
+        self.leave();
+        if !LargeRequests::is_large(bytes) {
+            return Ok(());
+        }
         loop {
-            match self.0.try_reserve(bytes, waited) {
+            match self.0.try_reserve(bytes) {
                 LargeRequestAdmission::Enter => return Ok(()),
-                LargeRequestAdmission::Wait(time) => {
-                    after(time).await;
-                    waited = Ticks(waited.0 + time.0);
-                }
+                LargeRequestAdmission::Wait(time) => after(time).await,
                 LargeRequestAdmission::Refuse(error) => return Err(status(error)),
             }
         }
     }
+
+    /// Returns a future that completes once the connection has stalled. Poll it while a message is
+    /// incomplete: it also reports the progress that keeps other requests waiting.
+    #[doc(hidden)]
+    pub fn stalled(&self) -> BoxFuture<'static, ()> {
+        let budget = self.0.budget.clone();
+        Box::pin(
+            async move {
+                let mut timer = UploadTimer::new(budget.flow.received());
+                loop {
+                    after(UploadTimer::INTERVAL).await;
+                    let received = budget.flow.received();
+                    if budget.lock().is_stalled(&mut timer, received) {
+                        return;
+                    }
+                }
+            }
+            .fuse(),
+        )
+    }
 }
 
 impl ShareInner {
-    /// Tries to reserve `bytes`. The first attempt (`waited` is zero) releases the previous
-    /// reservation.
-    fn try_reserve(&self, bytes: usize, waited: Ticks) -> LargeRequestAdmission {
-        if waited == Ticks(0) {
-            self.release();
-        }
-        if !LargeRequests::is_large(bytes) {
-            return LargeRequestAdmission::Enter;
-        }
+    fn try_reserve(&self, bytes: usize) -> LargeRequestAdmission {
+        let from = self.budget.flow.uploader();
         let (mut held, mut all) = (self.ticket(), self.budget.lock());
-        let ticket = match held.take().map_or_else(|| all.arrive(bytes), Ok) {
+        let mut ticket = match held.take().map_or_else(|| all.arrive_from(from, bytes), Ok) {
             Ok(ticket) => ticket,
             Err(error) => return LargeRequestAdmission::Refuse(error),
         };
-        let admission = all.admission(&ticket, waited);
+        let admission = all.poll(&mut ticket);
         match admission {
             LargeRequestAdmission::Enter | LargeRequestAdmission::Wait(_) => *held = Some(ticket),
             LargeRequestAdmission::Refuse(_) => all.leave(ticket),
@@ -238,33 +258,19 @@ impl RequestBody {
         poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await
     }
 
-    /// Returns the chunk if the message that starts in it is admitted, or holds it back for a
-    /// retry.
-    fn admit(
-        &mut self,
-        bytes: Bytes,
-        length: usize,
-        waited: Ticks,
-    ) -> Result<Option<Bytes>, Status> {
-        let length = if length > self.limit { 0 } else { length };
-        match self.share.0.try_reserve(length, waited) {
-            LargeRequestAdmission::Enter => {
-                let is_large = LargeRequests::is_large(length);
-                self.deadline = is_large.then(|| after(RECEIVING_TIME));
-                Ok(Some(bytes))
-            }
-            LargeRequestAdmission::Wait(time) => {
-                let pause = after(time);
-                let time = Ticks(waited.0 + time.0);
-                self.held = Some((bytes, Waiting { pause, time }));
-                Ok(None)
-            }
-            LargeRequestAdmission::Refuse(error) => Err(status(error)),
+    /// Returns the chunk if the message that starts in it needs no reservation, or holds it back.
+    fn admit(&mut self, bytes: Bytes, length: usize) -> Option<Bytes> {
+        if length > self.limit || !LargeRequests::is_large(length) {
+            self.share.leave();
+            self.deadline = None;
+            return Some(bytes);
         }
+        let share = self.share.clone();
+        self.deadline = Some(share.stalled());
+        self.held = Some((bytes, Box::pin(async move { share.enter(length).await })));
+        None
     }
-}
 
-impl RequestBody {
     /// Tracks the message boundaries in a new chunk. Returns the length of the last message that
     /// starts in it, if that needs admission.
     fn scan_chunk(&mut self, bytes: &[u8]) -> Result<Option<usize>, Status> {
@@ -343,10 +349,10 @@ impl Body for RequestBody {
         }
         loop {
             let admitted = if let Some((_, waiting)) = &mut self.held {
-                ready!(waiting.pause.as_mut().poll(context));
-                let Some((bytes, waiting)) = self.held.take() else { continue };
-                let length = self.messages.length();
-                self.admit(bytes, length, waiting.time)?
+                let entered = ready!(waiting.as_mut().poll(context));
+                let held = self.held.take();
+                entered?;
+                held.map(|(bytes, _)| bytes)
             } else {
                 let frame = match self.body.poll_frame(context) {
                     Poll::Ready(Some(Ok(frame))) => frame,
@@ -361,7 +367,7 @@ impl Body for RequestBody {
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                 };
                 match self.scan_chunk(&bytes)? {
-                    Some(length) => self.admit(bytes, length, Ticks(0))?,
+                    Some(length) => self.admit(bytes, length),
                     None => Some(bytes),
                 }
             };

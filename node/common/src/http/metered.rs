@@ -1,25 +1,24 @@
 //! Admission control for the connection under a WebSocket: a large message must reserve memory, and
-//! arrive before a deadline.
+//! keep arriving.
 //!
 //! ```text
 //!   bytes since the last complete message:  few --> read
-//!                                           many --> reserve memory --> read until the deadline
+//!                                           many --> reserve memory --> read unless it stalls
 //! ```
 //! The WebSocket library does not reveal a message's length until it is complete, so every large
 //! message reserves the maximum size. The connection fails if the reservation is rejected or the
-//! deadline passes.
+//! message stalls.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use futures_util::future::BoxFuture;
-use quorate_core::limits::{LargeRequests, RECEIVING_TIME};
+use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
+use quorate_core::limits::LargeRequests;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::Sleep;
 use tonic::Status;
 
-use crate::grpc::request_body::{Share, after};
+use crate::grpc::request_body::Share;
 
 /// A connection that meters incoming bytes. The caller reports where messages end.
 pub struct Metered<S> {
@@ -31,7 +30,7 @@ pub struct Metered<S> {
     read: usize,
     /// The pending reservation for a large message.
     reserving: Option<BoxFuture<'static, Result<(), Status>>>,
-    deadline: Option<Pin<Box<Sleep>>>,
+    deadline: Option<MaybeDone<BoxFuture<'static, ()>>>,
 }
 
 impl<S> Metered<S> {
@@ -56,13 +55,19 @@ impl<S> Metered<S> {
         self.read = self.read.saturating_sub(bytes);
     }
 
-    /// Fails after the deadline. Writes check it too, so that a client cannot hold its reservation
-    /// by not reading.
+    /// Fails if the reservation is rejected, or the message stalls after admission. Writes check
+    /// this too, so that a client cannot hold its reservation by not reading.
     fn check_deadline(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        if let Some(reserving) = &mut self.reserving {
+            let Poll::Ready(result) = reserving.as_mut().poll(context) else { return Ok(()) };
+            self.reserving = None;
+            result.map_err(io::Error::other)?;
+            context.waker().wake_by_ref(); // A read may be waiting for this.
+        }
         let is_late = self
             .deadline
             .as_mut()
-            .is_some_and(|deadline| deadline.as_mut().poll(context).is_ready());
+            .is_some_and(|deadline| Pin::new(deadline).poll(context).is_ready());
         if is_late { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 
@@ -70,13 +75,10 @@ impl<S> Metered<S> {
         if self.deadline.is_none() && LargeRequests::is_large(self.read) {
             let (share, limit) = (self.share.clone(), self.limit);
             self.reserving = Some(Box::pin(async move { share.enter(limit).await }));
-            self.deadline = Some(after(RECEIVING_TIME));
+            self.deadline = Some(maybe_done(self.share.stalled()));
         }
         self.check_deadline(context)?;
-        let Some(reserving) = &mut self.reserving else { return Poll::Ready(Ok(())) };
-        let result = ready!(reserving.as_mut().poll(context));
-        self.reserving = None;
-        Poll::Ready(result.map_err(io::Error::other))
+        if self.reserving.is_some() { Poll::Pending } else { Poll::Ready(Ok(())) }
     }
 }
 

@@ -7,9 +7,11 @@
 //! ```
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
@@ -32,8 +34,10 @@ use super::executor::{self, InConnection};
 use super::handshake::{Accepts, Handshake};
 use super::hosts::Hosts;
 use super::remote::Remote;
+use super::traffic::Flow;
 use super::wire::Wire;
 use crate::metrics::clients::Clients;
+use crate::platform::set_tcp_notsent_lowat;
 use crate::stream::Stream;
 use crate::tls::server::SharedServer;
 use crate::url::{ListenAddress, Url};
@@ -59,6 +63,9 @@ const MAX_CANCELED_REQUESTS: usize = 65_536;
 const MAX_LATE_FRAMES: usize = 65_536;
 /// The maximum size of a request's headers and gRPC metadata: as much as its body may buffer.
 const HEADER_BYTES: u32 = STREAM_WINDOW;
+/// The maximum unsent bytes in a client's socket. With megabytes there, a slow client's progress
+/// would be invisible, and its windows would stay closed until that data arrives.
+const UNSENT_BYTES: u32 = 128 << 10;
 /// The TCP keep-alive interval, as in etcd.
 pub const KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -68,6 +75,17 @@ pub trait Handler: Clone + Send + Sync + 'static {
     type Future: Future<Output = Result<Response<Body>, Infallible>> + Send;
     /// Handles one request of this client.
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future;
+
+    /// Like `handle`, for a handler that needs the progress of the request's connection.
+    #[doc(hidden)]
+    fn handle_with(
+        &self,
+        request: Request<Incoming>,
+        remote: &Arc<Remote>,
+        _: Flow,
+    ) -> Self::Future {
+        self.handle(request, remote)
+    }
 }
 
 /// The settings of a port.
@@ -359,13 +377,18 @@ async fn serve_connection(
 ) {
     let hosts = if stream.is_encrypted() { Hosts::default() } else { hosts };
     let remote = Arc::new(Remote::new(&stream, slot.number()));
+    if let Some(socket) = stream.tcp().filter(|_| metrics.is_some()) {
+        let _ = set_tcp_notsent_lowat(&SockRef::from(socket), UNSENT_BYTES);
+    }
     let wire = Wire::new((stream, slot), metrics);
     let responses = wire.responses();
+    let (traffic, flows) = (wire.traffic.clone(), wire.traffic.clone());
+    traffic.identify(&remote);
     let io = TokioIo::new(wire);
     let service = hyper::service::service_fn(move |request| {
-        let pending = responses.begin(&request);
+        let (pending, flow) = (responses.begin(&request), flows.next_request());
         let response = match hosts.refusal(&request) {
-            None => Ok(handler.handle(request, &remote)),
+            None => Ok(handler.handle_with(request, &remote, flow)),
             Some(rejection) => Err(rejection),
         };
         async move {
@@ -383,7 +406,13 @@ async fn serve_connection(
         }
     });
     let connection = builder(http2).serve_connection_with_upgrades(io, service).into_owned();
-    if let Err(error) = executor::run(watcher.watch(connection)).await {
+    let mut connection = pin!(watcher.watch(connection));
+    let connection = poll_fn(|context| {
+        let polled = connection.as_mut().poll(context);
+        traffic.skip_rejected();
+        polled
+    });
+    if let Err(error) = executor::run(connection).await {
         tracing::debug!("connection closed: {error}");
     }
 }

@@ -3,10 +3,13 @@
 mod authority;
 pub mod connections;
 pub mod executor;
+mod frames;
 mod half_close;
 mod handshake;
 pub mod hosts;
 pub mod listener;
 pub mod remote;
 pub mod tcp;
+#[doc(hidden)]
+pub mod traffic;
 pub mod wire;

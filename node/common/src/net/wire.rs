@@ -30,6 +30,7 @@ use super::authority::AuthorityFilter;
 use super::connections::Slot;
 use super::executor::defer_write;
 use super::half_close::{HalfClose, Responses};
+use super::traffic::Traffic;
 use crate::metrics::clients::Clients;
 use crate::stream::Stream;
 
@@ -51,6 +52,7 @@ pub struct Wire {
     write_buffer: BytesMut,
     delayed_ack: DelayedAck,
     half_close: HalfClose,
+    pub(super) traffic: Traffic,
     /// Released when the socket closes, or when a peer completes its handshake.
     _slot: Slot,
 }
@@ -60,7 +62,17 @@ impl Wire {
     pub fn new((stream, slot): (Stream, Slot), metrics: Option<Arc<Clients>>) -> Self {
         let (filter, write_buffer) = (AuthorityFilter::default(), BytesMut::new());
         let (delayed_ack, half_close) = (DelayedAck::default(), HalfClose::default());
-        Self { stream, filter, metrics, write_buffer, delayed_ack, half_close, _slot: slot }
+        let traffic = Traffic::new();
+        Self {
+            stream,
+            filter,
+            metrics,
+            write_buffer,
+            delayed_ack,
+            half_close,
+            traffic,
+            _slot: slot,
+        }
     }
 
     /// Returns the registry of responses that are sent even if the client half-closes the socket.
@@ -131,6 +143,7 @@ impl AsyncRead for Wire {
         let before = buffer.filled().len();
         let Self { stream, filter, .. } = &mut *self;
         let result = filter.poll_read(Pin::new(stream), context, buffer);
+        self.traffic.on_read(&buffer.filled()[before..], self.filter.is_http2());
         let read = buffer.filled().len() - before;
         if let Some(metrics) = self.metrics.as_ref().filter(|_| read > 0) {
             metrics.received.add(read as u64);
@@ -162,13 +175,15 @@ impl AsyncWrite for Wire {
             ready!(self.poll_send(context))?;
         }
         if !is_buffered {
-            let sent = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-            return sent.map_ok(|sent| self.count_sent(sent));
+            let sent = ready!(Pin::new(&mut self.stream).poll_write_vectored(context, slices))?;
+            self.traffic.on_write(slices, sent, self.filter.is_http2());
+            return Poll::Ready(Ok(self.count_sent(sent)));
         }
         let capacity =
             if self.write_buffer.is_empty() { bytes.max(INITIAL_CAPACITY) } else { bytes };
         self.write_buffer.reserve(capacity);
         slices.iter().for_each(|slice| self.write_buffer.extend_from_slice(slice));
+        self.traffic.on_write(slices, bytes, self.filter.is_http2());
         Poll::Ready(Ok(bytes))
     }
 

@@ -15,6 +15,7 @@ use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, 
 use quorate_common::grpc::request_body::Source;
 use quorate_common::net::listener::Handler;
 use quorate_common::net::remote::Remote;
+use quorate_common::net::traffic::Flow;
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::{RangeRequest, RangeStreamResponse};
 use quorate_core::api::v3electionpb::{LeaderRequest, LeaderResponse};
@@ -96,6 +97,15 @@ impl Handler for ProxyPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
+        self.handle_with(request, remote, Flow::default())
+    }
+
+    fn handle_with(
+        &self,
+        request: Request<Incoming>,
+        remote: &Arc<Remote>,
+        flow: Flow,
+    ) -> Self::Future {
         if !is_grpc(request.headers()) {
             return self.http.handle(request, remote);
         }
@@ -103,7 +113,8 @@ impl Handler for ProxyPort {
         // Unary calls are forwarded with their deadline.
         let is_stream = !matches!(Kind::of(request.uri().path()), Kind::Unary);
         let timeout = deadline::timeout(request.headers()).filter(|_| is_stream);
-        deadline::enforce(timeout, Box::pin(async move { Ok(proxy.handle_grpc(request).await) }))
+        let response = async move { Ok(proxy.handle_grpc(request, flow).await) };
+        deadline::enforce(timeout, Box::pin(response))
     }
 }
 
@@ -167,7 +178,11 @@ fn map_range_response(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
 }
 
 impl Proxy {
-    async fn handle_grpc(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
+    async fn handle_grpc(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        flow: Flow,
+    ) -> Response<Body> {
         let Some(path) = request.uri().path_and_query().cloned() else {
             return Status::unimplemented("the request has no gRPC method").into_http();
         };
@@ -191,7 +206,7 @@ impl Proxy {
         let limit = self.max_message_bytes;
         let (mut head, body) = request.into_parts();
         let takes_stream = STREAMS.contains(&path.path());
-        let (body, share) = self.request_budget.receive(
+        let (body, share) = self.request_budget.for_flow(flow).receive(
             &mut head.headers,
             Source::Grpc(body),
             limit,

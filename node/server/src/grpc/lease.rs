@@ -89,7 +89,7 @@ async fn serve_list<T>(
     translate: impl FnOnce(T) -> RouterRequest,
 ) -> Result<Response<RouterResponse>, Status> {
     let caller = caller(member, request.metadata(), request.extensions());
-    let mut delivery = Delivery::new(request.extensions().get().copied());
+    let mut delivery = Delivery::new(request.extensions().get().cloned());
     let call = Call { caller, request: translate(request.into_inner()) };
     let mut response =
         Response::new(member.calls().call_streaming(call, &mut delivery).await.map_err(status)?);

@@ -120,7 +120,7 @@ impl maintenance_server::Maintenance for Maintenance {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
         let from = Remote::ip_in(request.extensions()).map(tracing::field::display);
-        let client = request.extensions().get().copied();
+        let client = request.extensions().get().cloned();
         match serve(&self.0, request, |_| RouterRequest::Permit(Method::Snapshot)).await? {
             RouterResponse::Permitted => {}
             other => unexpected("backup", &other),

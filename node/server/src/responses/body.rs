@@ -152,7 +152,7 @@ impl fmt::Display for Canceled {
 }
 
 impl Sending {
-    /// Whether the client has accepted no pending bytes since the last call.
+    /// Whether the transport has taken none of the pending frames since the last call.
     pub fn is_stalled(&self) -> bool {
         !self.was_polled.swap(false, Relaxed) && !self.is_idle.load(Relaxed)
     }

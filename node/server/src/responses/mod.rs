@@ -8,7 +8,7 @@
 mod body;
 mod pieces;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ use parking_lot::Mutex;
 use quorate_common::logging::throttle::Throttle;
 use quorate_common::metrics::values::Counter;
 use quorate_common::net::remote::Remote;
+use quorate_common::net::traffic::Flow;
+use quorate_core::limits::SendProgress;
 use quorate_core::router::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 use quorate_core::types::Ticks;
 
@@ -49,6 +51,8 @@ struct State {
 
 struct Entry {
     address: Option<SocketAddr>,
+    flow: Flow,
+    progress: SendProgress,
     turn: Turn,
     body: Option<Arc<Sending>>,
 }
@@ -60,8 +64,9 @@ enum Turn {
 }
 
 /// The connection that a response goes to.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 pub struct Client {
+    flow: Flow,
     connection: u64,
     address: Option<SocketAddr>,
 }
@@ -84,9 +89,9 @@ pub struct Reservation {
 #[derive(Clone, Copy, Debug)]
 pub struct Canceled;
 
-impl From<&Remote> for Client {
-    fn from(remote: &Remote) -> Self {
-        Self { connection: remote.number, address: remote.address }
+impl Client {
+    pub fn new(remote: &Remote, flow: Flow) -> Self {
+        Self { flow, connection: remote.number, address: remote.address }
     }
 }
 
@@ -120,15 +125,24 @@ impl Responses {
     ) -> Arc<Ticket> {
         let mut state = self.state.lock();
         let id = open(&mut state.memory, client.connection);
-        state
-            .entries
-            .insert(id, Entry { address: client.address, turn: Turn::Running, body: None });
+        let (Client { address, flow, .. }, progress) = (client, SendProgress::default());
+        let entry = Entry { address, flow, progress, turn: Turn::Running, body: None };
+        state.entries.insert(id, entry);
         Arc::new(Ticket { responses: Arc::clone(self), id })
     }
 
     fn check_clients(&self, is_removal_blocked: bool) {
         self.update(|State { memory, entries }| {
-            let is_stalled = |id| entries[&id].body.as_ref().is_some_and(|body| body.is_stalled());
+            let mut stalled = HashSet::new();
+            for (id, Entry { flow, progress, body, .. }) in entries {
+                let is_blocked = body.as_ref().is_some_and(|body| body.is_stalled());
+                if flow.is_advancing(progress) {
+                    memory.note_progress(*id);
+                } else if is_blocked {
+                    stalled.insert(*id);
+                }
+            }
+            let is_stalled = |id| stalled.contains(&id);
             memory.tick(Ticks::from_millis(CHECK_MILLIS), is_removal_blocked, is_stalled);
         });
     }
@@ -277,7 +291,7 @@ impl Reservation {
 
     /// Returns the ticket of a response for a client, however small it is.
     fn register(&mut self, responses: &Arc<Responses>) -> Option<&Arc<Ticket>> {
-        let client = self.client?;
-        Some(self.ticket.get_or_insert_with(|| responses.open(client)))
+        let client = self.client.as_ref()?;
+        Some(self.ticket.get_or_insert_with(|| responses.open(client.clone())))
     }
 }

@@ -44,6 +44,7 @@ use quorate_common::http::response;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::listener::{Handler, unprocessed};
 use quorate_common::net::remote::Remote;
+use quorate_common::net::traffic::Flow;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::{Code, Status};
@@ -90,9 +91,9 @@ pub struct Apis {
     pub v2: bool,
 }
 
-/// The request handler of the client port.
+/// The request handler of the client port. Each request gets a clone with its own flow.
 #[derive(Clone)]
-pub struct ClientPort(Arc<ClientServices>);
+pub struct ClientPort(Arc<ClientServices>, Flow);
 
 struct ClientServices {
     lease: LeaseServer<Lease>,
@@ -165,7 +166,7 @@ impl ClientPort {
             let port = StartingPort::new(Arc::clone(&waiting), PortKind::Clients, &origins);
             WithoutStore { waiting, port }
         });
-        Self(Arc::new(ClientServices {
+        let services = Arc::new(ClientServices {
             lease: lease.max_decoding_message_size(limit),
             cluster: cluster.max_decoding_message_size(limit),
             maintenance: maintenance.max_decoding_message_size(limit),
@@ -184,12 +185,17 @@ impl ClientPort {
             limit,
             received: RequestBudget::default(),
             without_store,
-        }))
+        });
+        Self(services, Flow::default())
     }
 
     /// Returns an empty share of the memory budget for large requests.
     pub fn share(&self) -> Share {
-        self.0.received.share()
+        self.budget().share()
+    }
+
+    fn budget(&self) -> RequestBudget {
+        self.0.received.for_flow(self.1.clone())
     }
 
     /// Returns the maximum size of a request message, in bytes.
@@ -240,16 +246,16 @@ impl ClientPort {
         let needs_deadline = counter.is_some() && matches!(body, Source::Grpc(_));
         let timeout = needs_deadline.then(|| deadline::timeout(&head.headers)).flatten();
         let (body, share) =
-            services.received.receive(&mut head.headers, body, limit, takes_stream, counter);
+            self.budget().receive(&mut head.headers, body, limit, takes_stream, counter);
         let share = if WAITING.contains(&head.uri.path()) {
             head.extensions.insert(share);
             None
         } else {
             Some(share)
         };
-        let client = Client::from(&**remote);
+        let client = Client::new(remote, self.1.clone());
         if LARGE_RESPONSES.contains(&head.uri.path()) {
-            head.extensions.insert(client);
+            head.extensions.insert(client.clone());
         }
         let request = Request::from_parts(head, body);
         let response: BoxFuture<_, _> = match service_of(request.uri().path()) {
@@ -282,6 +288,15 @@ impl ClientPort {
 
 impl Handler for ClientPort {
     type Future = ResponseFuture;
+
+    fn handle_with(
+        &self,
+        request: Request<Incoming>,
+        remote: &Arc<Remote>,
+        flow: Flow,
+    ) -> ResponseFuture {
+        Self(Arc::clone(&self.0), flow).handle(request, remote)
+    }
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
         if request.uri().path() == VIEW_PATH && is_grpc(request.headers()) {

@@ -95,6 +95,11 @@ impl Stream {
         prefix.put_u8(0);
         prefix.put_u32(u32::try_from(length).unwrap());
         self.outgoing.send_data(prefix.freeze(), false).unwrap();
+        self.send_part(part);
+    }
+
+    /// Continues the message of [`Self::begin`].
+    pub fn send_part(&mut self, part: &Bytes) {
         self.outgoing.send_data(part.clone(), false).unwrap();
     }
 

@@ -15,15 +15,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
-use quorate_common::clock::TICK;
 use quorate_common::grpc::framing::PREFIX;
 use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::request_body::{Share, Transcoded};
 use quorate_common::grpc::schema::Method;
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{LargeRequests, RECEIVING_TIME};
-use tokio::time::{Instant, timeout_at};
+use quorate_core::limits::LargeRequests;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -60,7 +59,7 @@ struct Reader {
     /// The memory reservation for large requests.
     share: Option<Share>,
     /// The deadline for receiving the current object, if it is large.
-    deadline: Option<Instant>,
+    deadline: Option<BoxFuture<'static, ()>>,
     has_read: bool,
 }
 
@@ -147,10 +146,12 @@ impl Reader {
     async fn next_chunk(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             let frame = self.body.frame();
-            let frame = match self.deadline {
-                Some(deadline) => {
-                    timeout_at(deadline, frame).await.map_err(|_| status(Unavailable::Timeout))
-                }
+            let frame = match &mut self.deadline {
+                Some(stalled) => tokio::select! {
+                    biased;
+                    () = stalled => Err(status(Unavailable::Timeout)),
+                    frame = frame => Ok(frame),
+                },
                 None => Ok(frame.await),
             };
             match frame?.transpose()?.map(|frame| frame.into_data()) {
@@ -172,9 +173,8 @@ impl Reader {
             let expected = self.length.unwrap_or(self.limit).clamp(length, self.limit);
             if let Some(share) = &self.share {
                 share.enter(expected).await?;
+                self.deadline = Some(share.stalled());
             }
-            let time = TICK * u32::try_from(RECEIVING_TIME.0).unwrap_or(u32::MAX);
-            self.deadline = Some(Instant::now() + time);
         }
         Ok(())
     }

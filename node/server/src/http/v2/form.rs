@@ -9,8 +9,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
-use quorate_common::grpc::request_body::{Share, after};
-use quorate_core::limits::RECEIVING_TIME;
+use quorate_common::grpc::request_body::Share;
 
 use super::V2Request;
 use crate::config::parse_bool;
@@ -60,7 +59,7 @@ pub async fn read(
     }
     let collected = tokio::select! {
         collected = Limited::new(body, limit).collect() => collected,
-        () = after(RECEIVING_TIME) => {
+        () = share.stalled() => {
             return Err((StatusCode::REQUEST_TIMEOUT, "the request body timed out\n".to_owned()));
         }
     };
