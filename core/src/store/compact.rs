@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 
 use super::Store;
 use super::effects::Outcome;
-use super::mvcc::{KvHash, Left, Stored};
+use super::mvcc::{KvHash, Left, MAX_SPILL_BYTES, Removed, Spill, Stored};
 use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::{CompactionRequest, CompactionResponse};
 use crate::api::{Refusal, Response};
@@ -63,10 +63,32 @@ impl Store {
     /// Removes a part of the compacted history: visits at most `budget` changes, and removes at
     /// most two for each. The rows go to the image like those of an entry.
     pub fn sweep(&mut self, budget: usize) -> Swept {
+        self.remove_history(budget, None)
+    }
+
+    /// Like [`Store::sweep`], but retains the records of slow readers instead of waiting for them,
+    /// if the `usable` disk space allows that. Run the spill before the rows go to the image, and
+    /// keep calling this while [`Store::retained_bytes`] is not zero.
+    #[doc(hidden)]
+    pub fn sweep_retaining(&mut self, budget: usize, usable: u64) -> (Swept, Spill) {
+        let mut spill = self.keyspace.release_retained(budget);
+        let retains = usable >= MAX_SPILL_BYTES as u64 && self.keyspace.can_retain();
+        (self.remove_history(budget, retains.then_some(&mut spill)), spill)
+    }
+
+    /// Returns the size of the removed records that are retained for slow readers. They are not
+    /// part of [`Store::size_in_use`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retained_bytes(&self) -> u64 {
+        self.keyspace.retained_bytes()
+    }
+
+    fn remove_history(&mut self, budget: usize, spill: Option<&mut Spill>) -> Swept {
         assert!(budget > 0, "a step needs a budget");
-        let (removed, left) = self.keyspace.sweep(budget);
+        let (removed, left) = self.keyspace.sweep(budget, spill);
         let mut rows = Vec::with_capacity(removed.len());
-        for (at, stored) in removed {
+        for Removed { at, stored, .. } in removed {
             let key = RowKey::Record(at, stored.kind()).encode();
             match &stored {
                 Stored::Held(record) => self.tally.remove(&key, record.as_ref()),

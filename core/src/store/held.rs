@@ -1,7 +1,7 @@
 //! Holds the responses to physical compactions until the removal of history is durable (KV-26).
 //!
-//! A reader can delay that removal for as long as its client takes. The responses then stop
-//! waiting, and the history is removed afterward.
+//! On a full disk, a reader can delay that removal for as long as its client takes. The responses
+//! then stop waiting, and the history is removed afterward.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -19,6 +19,7 @@ pub struct Held {
     waiting: Vec<(i64, RequestId, RequestOutcome)>,
     /// The first and the latest time at which removal was found blocked, while it is.
     blocked: Option<(Duration, Duration)>,
+    is_retaining: bool,
 }
 
 impl Held {
@@ -47,6 +48,19 @@ impl Held {
     #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.blocked.is_some()
+    }
+
+    /// Reports whether removed records are retained for readers, after each step of removal.
+    #[doc(hidden)]
+    pub fn note_retaining(&mut self, is_retaining: bool) {
+        self.is_retaining = is_retaining;
+    }
+
+    /// Whether compacted history occupies disk space because of readers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_history_pinned(&self) -> bool {
+        self.is_blocked() || self.is_retaining
     }
 
     /// Takes the responses that no longer need to wait.

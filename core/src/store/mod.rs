@@ -82,7 +82,9 @@ pub use self::mvcc::{
     KvHash, LazyMessage, Left, PIECE_BYTES, Pin, Recent, Record, Revision, Step, StreamCursor,
     StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written,
 };
-pub(crate) use self::mvcc::{KeySpace, Reference, Selection, sending_memory};
+pub(crate) use self::mvcc::{KeySpace, Reference, Scope, Selection, sending_memory};
+#[doc(hidden)]
+pub use self::mvcc::{Spill, SpillFile};
 pub use self::omitted::{OmittedPairs, OmittedPrevious};
 pub use self::operation::Operation;
 pub use self::refill::{Refill, RefillStep, position_key, position_of};
@@ -368,20 +370,19 @@ impl Store {
         self.keyspace.readers()
     }
 
-    /// Prevents the removal of any record, even a compacted one, until the guard is dropped. Used
-    /// to copy the whole store.
+    /// Prevents the removal of any record, even a compacted one, until the guard is dropped.
     #[must_use]
     pub fn freeze(&self) -> Freeze {
         self.keyspace.freeze()
     }
 
-    /// Captures the current state. No record is physically removed until the capture is dropped.
+    /// Captures the current state. Its records stay readable until the capture is dropped.
     #[must_use]
     pub fn capture(&self, cluster: ClusterId) -> Capture {
         Capture::new(self, cluster)
     }
 
-    /// Starts a backup of the current state. No record is physically removed until it is dropped.
+    /// Starts a backup of the current state. Its records stay readable until it is dropped.
     #[must_use]
     pub fn back_up(&self) -> Backup {
         Backup::new(self)

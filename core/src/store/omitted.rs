@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::Store;
-use super::mvcc::{LazyMessage, Pairs, Pin, Record, Reference, Revision, Written, blocking};
+use super::mvcc::{LazyMessage, Pairs, Pin, Record, Reference, Revision, Scope, Written, blocking};
 use crate::api::Response;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse};
@@ -83,6 +83,7 @@ impl OmittedPairs {
     #[must_use]
     pub fn into_message(mut self, response: &Response) -> LazyMessage {
         self.operation = 0;
+        let pin = self.pin.take().map(|pin| pin.only(|| Scope::records(self.references())));
         let mut message = if let Response::Put(put) = response {
             self.put(put)
         } else if let Response::DeleteRange(delete) = response {
@@ -93,7 +94,8 @@ impl OmittedPairs {
             panic!("{response:?} has no key-values")
         };
         assert!(self.lists.is_empty(), "the key-values belong to another response");
-        message.protect(self.pin);
+        message.take_pin(); // The claim includes the records of the ranges.
+        message.protect(pin);
         message
     }
 

@@ -18,7 +18,7 @@
 //! ```
 //! The cost of starting a capture is thus independent of the number of keys, and entries can be
 //! applied between chunks. All chunks still reflect one applied index, because records are
-//! immutable and none is removed while a capture exists.
+//! immutable and the capture claims those that it has yet to read.
 //!
 //! A reader rejects chunks with a wrong checksum, and rows that do not form a valid store.
 
@@ -30,9 +30,9 @@ use bytes::Bytes;
 use crc32c::crc32c_append;
 
 use super::load::Loader;
-use super::mvcc::{Revision, Stored, Values, blocking};
+use super::mvcc::{Revision, Scope, Stored, Values, blocking};
 use super::rows::{Damage, Position, Row};
-use super::{Freeze, Store, rows};
+use super::{Pin, Store, rows};
 use crate::snap::Chunk;
 use crate::types::{ClusterId, Index, LogId, Term};
 
@@ -56,7 +56,7 @@ pub struct Capture {
     offset: u64,
     total: u64,
     sum: u32,
-    freeze: Freeze,
+    pin: Pin,
 }
 
 /// Verifies snapshot chunks, and decodes their rows.
@@ -88,10 +88,10 @@ impl Capture {
         let after = before.partition_point(|row| row.key[..] < rows::FIRST_RECORD[..]);
         let after = before.split_off(after);
         let next = Some(Revision { main: 0, sub: 0 });
-        let (position, freeze) = (store.position(), store.freeze());
+        let (position, pin) = (store.position(), store.keyspace.claim_all());
         // The estimate omits the block headers, which are few.
         let total = HEADER_LEN as u64 + store.tally.bytes + store.tally.rows * ROW_OVERHEAD as u64;
-        Self { cluster, position, before, after, next, offset: 0, total, sum: 0, freeze }
+        Self { cluster, position, before, after, next, offset: 0, total, sum: 0, pin }
     }
 
     /// Returns the last applied entry of the captured state.
@@ -103,7 +103,7 @@ impl Capture {
     /// Whether `store` is still the captured store, and has not been replaced by a snapshot.
     #[must_use]
     pub fn is_of(&self, store: &Store) -> bool {
-        store.keyspace.is_kept_by(&self.freeze)
+        store.keyspace.is_claimed_by(&self.pin)
     }
 
     /// Returns the number of bytes encoded so far.
@@ -127,7 +127,8 @@ impl Capture {
     ) -> Poll<Chunk> {
         assert!(store.applied.index >= self.id().index, "the store is older than its capture");
         if let Some(from) = self.next {
-            ready!(store.keyspace.fetch_from(from, budget, Stored::len, values));
+            let records = store.keyspace.records_for(&self.pin, from);
+            ready!(store.keyspace.fetch_from(records, budget, Stored::len, values));
         }
         let mut block = Block::default();
         block.move_in(&mut self.before, budget);
@@ -140,6 +141,8 @@ impl Capture {
         if self.next.is_none() {
             block.move_in(&mut self.after, budget);
         }
+        let rest = self.next.map(|next| Scope::stored(next, self.position.revision));
+        self.pin.shrink(rest.unwrap_or(Scope::Records(Vec::new())));
         Poll::Ready(self.seal(block))
     }
 
@@ -153,7 +156,8 @@ impl Capture {
         values: &Values,
     ) -> Option<Revision> {
         let until = self.position.revision;
-        let records = store.keyspace.records_from(from).take_while(|(at, _)| at.main <= until);
+        let records =
+            store.keyspace.records_for(&self.pin, from).take_while(|(at, _)| at.main <= until);
         for (at, stored) in records {
             let is_full = block.rows > 0 && block.body.len() >= budget;
             if is_full || !block.push(&Row::record(at, values.record(at, stored)), budget) {

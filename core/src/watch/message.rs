@@ -20,7 +20,7 @@ use super::events::PREV_KV;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::mvccpb::Event;
 use crate::api::mvccpb::event::EventType;
-use crate::store::{LazyMessage, Pin, Reference, sending_memory};
+use crate::store::{LazyMessage, Pin, Reference, Scope, sending_memory};
 
 /// The events of a message, each as an encoded field of `WatchResponse`. Cloning shares them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,8 +54,10 @@ impl Events {
         let bytes = events.iter().map(EncodedEvent::len).sum();
         let omits = events.iter().any(|event| event.omitted.is_some());
         let omitted = omits.then(|| events.iter().map(|event| event.omitted).collect());
+        let scope = || Scope::records(events.iter().filter_map(|event| event.omitted));
+        let pin = omits.then(pin).flatten().map(|pin| pin.only(scope));
         let list = events.into_iter().map(|event| event.bytes).collect();
-        Self { list, bytes, omitted, pin: omits.then(pin).flatten() }
+        Self { list, bytes, omitted, pin }
     }
 
     fn iter(&self) -> impl Iterator<Item = EncodedEvent> {

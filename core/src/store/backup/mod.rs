@@ -1,7 +1,7 @@
 //! Backups: the whole state at one applied index, as an etcd (bbolt) database file.
 //!
 //! ```text
-//!   start         copies the small tables, and blocks the removal of records
+//!   start         copies the small tables, and claims the records
 //!   first pass    counts the file's pages from the record lengths
 //!   second pass   reads the records, and returns the file in chunks
 //! ```
@@ -29,8 +29,8 @@ pub use self::summary::Summary;
 
 use self::pages::{Pages, Tree};
 use self::tables::{Table, tables};
-use super::mvcc::{Stored, blocking};
-use super::{Freeze, Kind, Revision, Store, Values};
+use super::mvcc::{Scope, Stored, blocking};
+use super::{Kind, Pin, Revision, Store, Values};
 
 /// The bucket with all revisions of all keys.
 const KEY_BUCKET: &str = "key";
@@ -49,7 +49,7 @@ pub struct Backup {
     /// The next record to read.
     next: Revision,
     stage: Stage,
-    freeze: Freeze,
+    pin: Pin,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,7 +82,7 @@ impl Backup {
             records: Tree::new(),
             next: Revision { main: 0, sub: 0 },
             stage: Stage::Counting,
-            freeze: store.freeze(),
+            pin: store.keyspace.claim_all(),
         }
     }
 
@@ -108,11 +108,13 @@ impl Backup {
         if self.stage == Stage::Done {
             return Poll::Ready(BackupStep::Done);
         }
-        if !store.keyspace.is_kept_by(&self.freeze) {
+        if !store.keyspace.is_claimed_by(&self.pin) {
             return Poll::Ready(BackupStep::Replaced);
         }
         if !self.is_counting() {
-            ready!(store.keyspace.fetch_from(self.next, budget, cost, values));
+            self.pin.shrink(Scope::stored(self.next, self.revision));
+            let records = store.keyspace.records_for(&self.pin, self.next);
+            ready!(store.keyspace.fetch_from(records, budget, cost, values));
         }
         let is_read = self.read(store, budget, values);
         if is_read {
@@ -141,7 +143,7 @@ impl Backup {
     /// done.
     fn read(&mut self, store: &Store, budget: usize, values: &Values) -> bool {
         let (mut read, mut blank) = (0, Vec::new());
-        for (at, stored) in store.keyspace.records_from(self.next) {
+        for (at, stored) in store.keyspace.records_for(&self.pin, self.next) {
             if at.main > self.revision {
                 break;
             }

@@ -29,7 +29,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::cache::Cache;
-use super::{KeySpace, Revision, Values};
+use super::{KeySpace, Revision, SpillFile, Values};
 
 /// Read access to the records in the backend.
 pub trait Archive: fmt::Debug + Send + Sync {
@@ -44,6 +44,12 @@ pub trait Archive: fmt::Debug + Send + Sync {
     /// Stops the member, because the record at `at` is missing or corrupted.
     fn lost(&self, at: Revision) -> ! {
         panic!("the archive lacks {at}, or has another record there")
+    }
+
+    /// Returns the storage for records that readers need after their rows are deleted.
+    #[doc(hidden)]
+    fn spill_file(&self) -> Option<&dyn SpillFile> {
+        None
     }
 }
 

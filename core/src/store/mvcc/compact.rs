@@ -17,7 +17,7 @@
 //! Invariants:
 //! - Reads at or above the compact revision do not depend on the progress of removal.
 //! - A key's changes are removed oldest first.
-//! - Pinned history is never removed (`pins.rs`).
+//! - A pinned record is either not removed (`pins.rs`), or retained (`retained.rs`).
 //!
 //! `store/compact.rs` deletes the backend rows and handles requests that wait for removal.
 
@@ -25,8 +25,20 @@ use alloc::vec::Vec;
 use core::iter;
 
 use super::pins::Pins;
-use super::{KeySpace, Kind, Record, Revision, Stored, blocking};
+use super::{KeySpace, Kind, Record, Revision, Spill, Stored, blocking};
 use crate::api::Refusal;
+
+/// A step that may retain records ends once it has removed this many bytes, to bound the copying.
+pub const MAX_SPILL_BYTES: usize = 4 << 20;
+
+/// A record that a step has removed.
+#[derive(Debug)]
+pub struct Removed {
+    pub at: Revision,
+    pub stored: Stored,
+    /// The first main revision at which it was no longer visible.
+    pub superseded: i64,
+}
 
 /// The compact revision, and the progress of removal.
 #[derive(Clone, Debug, Default)]
@@ -84,11 +96,12 @@ impl Removal {
         self.begun().is_none_or(|begun| begun <= at)
     }
 
-    fn left(&self) -> Left {
+    /// Returns the remaining work, if readers allow removal up to `limit`.
+    fn left(&self, limit: Option<i64>) -> Left {
         match self.sweep {
             None if self.finished == self.compacted => Left::Nothing,
-            Some(_) | None if self.pins.is_frozen() => Left::Pinned,
-            None if self.pins.blocks_removal() => Left::Pinned,
+            None if limit <= self.finished => Left::Pinned,
+            Some((target, _)) if limit < Some(target) => Left::Pinned,
             Some(_) | None => Left::More,
         }
     }
@@ -110,38 +123,41 @@ impl KeySpace {
     }
 
     /// Runs one removal step over at most `budget` changes, and returns the removed records.
-    pub fn sweep(&mut self, budget: usize) -> (Vec<(Revision, Stored)>, Left) {
-        if self.removal.pins.is_frozen() {
-            return (Vec::new(), self.removal.left());
-        }
+    /// Without a `spill`, it waits for claims instead of retaining their records.
+    pub fn sweep(&mut self, budget: usize, spill: Option<&mut Spill>) -> (Vec<Removed>, Left) {
+        let (limit, mut claims) = self.removal.pins.limit(spill.is_some());
+        let left = self.removal.left(limit);
+        let (Left::More, Some(newest)) = (left, limit) else { return (Vec::new(), left) };
         let begin = Revision { main: self.removal.finished.unwrap_or(0), sub: 0 };
-        if self.removal.sweep.is_none() {
-            self.removal.sweep = self.removal.pins.release().map(|target| (target, begin));
-        }
-        let Some((target, next)) = self.removal.sweep else {
-            return (Vec::new(), self.removal.left());
-        };
+        let (target, mut next) = self.removal.sweep.unwrap_or((newest, begin));
+        self.removal.pins.release(target);
+        claims.retain(|claim| claim.compacted < Some(target));
         let changes = self.records.since(next).take_while(|(at, _)| at.main <= target);
         let changes: Vec<Revision> = changes.take(budget).map(|(at, _)| at).collect();
-        match changes.last() {
-            Some(last) if changes.len() == budget => {
-                let next = last.successor();
-                self.removal.sweep = Some((target, next));
-            }
-            Some(_) | None => {
-                (self.removal.sweep, self.removal.finished) = (None, Some(target));
-            }
-        }
-        let mut removed = Vec::new();
+        let (mut removed, mut bytes, mut is_done) = (Vec::new(), 0, changes.len() < budget);
         for at in changes {
+            if bytes >= MAX_SPILL_BYTES && !claims.is_empty() {
+                is_done = false;
+                break;
+            }
+            let before = removed.len();
             self.drop_before(at, target, &mut removed);
+            bytes += removed[before..].iter().map(|it| it.stored.len()).sum::<usize>();
+            next = at.successor();
         }
-        (removed, self.removal.left())
+        self.removal.sweep = Some((target, next));
+        if is_done {
+            (self.removal.sweep, self.removal.finished) = (None, Some(target));
+        }
+        if let Some(spill) = spill.filter(|_| !claims.is_empty()) {
+            self.retain(&removed, &claims, spill);
+        }
+        (removed, self.removal.left(limit))
     }
 
     /// Removes the predecessors of the change at `at`, and the change itself if it is a
     /// tombstone below `target`.
-    fn drop_before(&mut self, at: Revision, target: i64, removed: &mut Vec<(Revision, Stored)>) {
+    fn drop_before(&mut self, at: Revision, target: i64, removed: &mut Vec<Removed>) {
         let stored = self.records.get(at);
         let stays = stored.kind() == Kind::Put || at.main == target;
         let history = self.index.get(stored.key()).expect("a record has a history");
@@ -150,12 +166,13 @@ impl KeySpace {
             return; // The common case: the key has no other change.
         }
         self.index.forget(stored.key(), revisions.len());
+        let superseded = at.main; // The visits of earlier changes removed their predecessors.
         for at in revisions {
             let stored = self.records.remove(at);
             if let Some(archiving) = &mut self.archiving {
                 archiving.forget(at, stored.len());
             }
-            removed.push((at, stored));
+            removed.push(Removed { at, stored, superseded });
         }
     }
 

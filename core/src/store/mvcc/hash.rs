@@ -124,7 +124,7 @@ impl KeySpace {
             Stored::Archived(_) | Stored::Held(_) => 1 + stored.len() / BYTES_PER_CHANGE,
         };
         if let Some(values) = &mut values
-            && self.fetch_from(cursor.next, budget, cost, values).is_pending()
+            && self.fetch_from(self.records.since(cursor.next), budget, cost, values).is_pending()
         {
             return Ok(HashStep::More(cursor));
         }

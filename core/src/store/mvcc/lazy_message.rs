@@ -97,11 +97,11 @@ impl LazyMessage {
         }
     }
 
-    /// Appends a later message. The older pin protects both.
+    /// Appends a later message.
     pub fn append(&mut self, mut other: Self) {
         self.len += other.len;
         self.parts.append(&mut other.parts);
-        self.pin = self.pin.take().or(other.pin);
+        self.protect(other.pin);
     }
 
     /// Turns the message into the field `tag` of an enclosing one.
@@ -135,7 +135,7 @@ impl LazyMessage {
     }
 
     pub(crate) fn protect(&mut self, pin: Option<Pin>) {
-        self.pin = self.pin.take().or(pin);
+        self.pin = self.pin.take().into_iter().chain(pin).reduce(Pin::join);
     }
 
     /// Encodes and releases up to `max` bytes, or one longer key-value. Calls `lock` only if that

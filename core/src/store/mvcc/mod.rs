@@ -35,6 +35,7 @@
 
 mod archive;
 mod cache;
+mod claims;
 mod compact;
 mod compaction_hashes;
 mod compare;
@@ -54,6 +55,7 @@ mod range_stream;
 mod read_txn;
 mod record;
 mod records;
+mod retained;
 mod sorter;
 mod stored;
 mod txn_result;
@@ -66,7 +68,8 @@ use core::fmt;
 
 pub(super) use self::archive::Loading;
 pub use self::archive::{Archive, Recent};
-pub use self::compact::{Left, Removal};
+pub use self::claims::Scope;
+pub use self::compact::{Left, MAX_SPILL_BYTES, Removal, Removed};
 pub use self::compare::CompareCursor;
 pub use self::events::{Detail, Events, Selection};
 pub use self::hash::{HashCursor, HashStep, KvHash};
@@ -78,6 +81,7 @@ pub use self::range_result::{Found, InParts};
 pub use self::range_stream::{StreamCursor, StreamStep};
 pub use self::read_txn::{TxnCursor, TxnStep};
 pub use self::record::{Kind, Record, View};
+pub use self::retained::{Spill, SpillFile};
 pub use self::stored::Stored;
 pub use self::txn_result::FoundTxn;
 pub use self::values::{Hold, MAX_LOAD_COST, Values, blocking};
@@ -89,6 +93,7 @@ use self::compaction_hashes::CompactionHashes;
 use self::history::{Change, History};
 use self::key_index::KeyIndex;
 use self::records::Records;
+use self::retained::Retained;
 use crate::api::KeyRange;
 
 /// Identifies a change by its transaction and its position within that transaction.
@@ -145,6 +150,7 @@ pub struct KeySpace {
     hashes: CompactionHashes,
     index: KeyIndex,
     records: Records,
+    retained: Retained,
     /// None if all records are in memory.
     archiving: Option<Archiving>,
     /// None if all current values are in memory.
@@ -168,6 +174,7 @@ impl KeySpace {
             hashes: CompactionHashes::default(),
             index: KeyIndex::new(),
             records: Records::default(),
+            retained: Retained::default(),
             archiving: None,
             cache: None,
             scratch: Vec::new(),
@@ -259,6 +266,16 @@ impl KeySpace {
         self.removal.pins.owns(freeze)
     }
 
+    /// Claims every committed record that is still stored, for a copy of the keyspace.
+    pub fn claim_all(&self) -> Pin {
+        self.removal.pins.claim(Scope::stored(Revision::OLDEST, self.revision))
+    }
+
+    /// Whether `pin` is a claim on this keyspace rather than on one that it replaced.
+    pub fn is_claimed_by(&self, pin: &Pin) -> bool {
+        self.removal.pins.claim_of(pin).is_some()
+    }
+
     /// The records from a revision on, oldest first.
     pub fn records_from(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> {
         self.records.since(from)
@@ -328,7 +345,16 @@ impl KeySpace {
 
     /// Looks up a history's key in its latest record.
     fn key_of(&self, history: &History) -> &[u8] {
-        self.records.get(history.last().at()).key()
+        self.stored(history.last().at()).key()
+    }
+
+    /// Looks up a record that may be retained or gone.
+    fn find_stored(&self, at: Revision) -> Option<&Stored> {
+        self.records.find(at).or_else(|| self.retained.get(at))
+    }
+
+    fn stored(&self, at: Revision) -> &Stored {
+        self.find_stored(at).unwrap_or_else(|| panic!("there is no record {at}"))
     }
 
     fn push(&mut self, at: Revision, stored: Stored, replaced: Option<usize>) {
@@ -354,6 +380,9 @@ fn next_version<'a>(at: Revision, put: Put<'a>, previous: Option<View<'a>>) -> V
 }
 
 impl Revision {
+    /// Precedes every change.
+    const OLDEST: Self = Self { main: 0, sub: 0 };
+
     /// Returns the smallest revision after this one.
     fn successor(self) -> Self {
         Self { sub: self.sub + 1, ..self }

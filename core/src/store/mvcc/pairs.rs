@@ -193,7 +193,7 @@ impl KeySpace {
     /// Looks up a reference. Fails if its pin was released or belongs to a replaced store, and
     /// compaction has removed the record.
     pub fn referenced(&self, reference: Reference) -> Result<&Stored, Refusal> {
-        self.records.find(reference.at()).ok_or(Refusal::Compacted)
+        self.find_stored(reference.at()).ok_or(Refusal::Compacted)
     }
 
     /// Makes the records of a response available in `values`, and counts the cache hits.

@@ -114,7 +114,11 @@ impl KeySpace {
         values: &mut Values,
     ) -> Result<Step<Found>, Refusal> {
         assert!(budget > 0, "a step needs a budget");
-        self.find_in(request, self.window(), cursor, &mut { budget }, values)
+        let mut step = self.find_in(request, self.window(), cursor, &mut { budget }, values);
+        if let Ok(Step::Done(found)) = &mut step {
+            found.claim(request, 1);
+        }
+        step
     }
 
     /// Like [`Self::find`], but reads within `window` and charges the visited keys to `budget`.

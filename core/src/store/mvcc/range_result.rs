@@ -17,14 +17,17 @@ use prost::Message;
 
 use super::pairs::{Pairs, encode_field, sending_memory};
 use super::record::Record;
-use super::{LazyMessage, Pin, Stored, Values};
-use crate::api::etcdserverpb::{RangeResponse, ResponseHeader};
+use super::{LazyMessage, Pin, Scope, Stored, Values};
+use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::api::mvccpb::KeyValue;
 use crate::api::{Refusal, field_len, short_header};
 use crate::store::Store;
 
 /// The protobuf tag of `RangeResponse.kvs` (field 2).
 const PAIR: u8 = 0x12;
+
+/// The maximum number of records that a response claims one by one, which takes a copy and a sort.
+const MAX_EXACT_CLAIM: usize = 16_384;
 
 /// A response with key-values that can be encoded incrementally.
 pub trait InParts {
@@ -119,6 +122,18 @@ impl Found {
         message.push_pairs(PAIR, self.pairs);
         message.append(LazyMessage::of(&back));
         message
+    }
+
+    /// Exchanges the pin for a claim. The result is one of `ranges` in its response.
+    pub(super) fn claim(&mut self, request: &RangeRequest, ranges: usize) {
+        let Some(mut pin) = self.pairs.take_pin() else { return };
+        let at = if request.revision > 0 { request.revision } else { self.revision };
+        pin.shrink(if self.pairs.len() <= MAX_EXACT_CLAIM / ranges {
+            Scope::records(self.pairs.references())
+        } else {
+            Scope::keys(request, &request.key, at)
+        });
+        self.pairs.protect(|| pin);
     }
 
     /// Estimates the memory that the response takes while it is sent.

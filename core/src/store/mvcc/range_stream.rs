@@ -6,7 +6,7 @@
 //!                       [count]     only counted: the last page reports the total
 //! ```
 //!
-//! A slow client costs one page of memory. Its cursor pins the history that it needs, so the stream
+//! A slow client costs one page of memory. Its cursor claims the rest of the range, so the stream
 //! fails only if a snapshot replaces the store (KV-37). `router.rs` handles flow control.
 //!
 //! Invariants:
@@ -17,7 +17,8 @@ use alloc::vec::Vec;
 use core::task::Poll;
 
 use super::range_result::Found;
-use super::{KeySpace, Pairs, Pin, Values};
+use super::retained::merge;
+use super::{KeySpace, MAX_LOAD_COST, Pairs, Pin, Scope, Values};
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
 
@@ -48,7 +49,7 @@ pub struct StreamCursor {
     sent: usize,
     /// The number of keys counted after the limit was reached.
     beyond_limit: usize,
-    _pin: Pin,
+    pin: Pin,
 }
 
 impl KeySpace {
@@ -66,20 +67,20 @@ impl KeySpace {
             Some(cursor) => cursor,
             None => StreamCursor::new(window.pick(request.revision)?, window.newest, self.pin()),
         };
-        if !self.removal.keeps(cursor.at) {
+        if !self.removal.keeps(cursor.at) && !self.is_claimed_by(&cursor.pin) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
         let pairs = self.next_page(request, &mut cursor, budget, values);
-        let is_last = cursor.next.is_none();
-        if !is_last && pairs.last().is_none() {
-            return Ok(StreamStep::More(cursor));
-        }
-        if is_last {
+        let Some(next) = &cursor.next else {
             let more = cursor.beyond_limit > 0 && !request.count_only;
             let count =
                 i64::try_from(cursor.sent + cursor.beyond_limit).expect("keys fit in memory");
             return Ok(StreamStep::Last(Found { revision: cursor.current, pairs, more, count }));
+        };
+        if pairs.last().is_none() {
+            return Ok(StreamStep::More(cursor));
         }
+        cursor.pin.shrink(Scope::keys(request, next, cursor.at));
         Ok(StreamStep::Page(
             Found { revision: cursor.current, pairs, more: false, count: 0 },
             cursor,
@@ -98,7 +99,8 @@ impl KeySpace {
         let start = cursor.next.take();
         let all = KeyRange::new(&request.key, &request.range_end);
         let keys = start.as_deref().map_or(all, |next| all.resume_at(next));
-        let mut walk = self.index.walk(keys, cursor.at);
+        let retained = self.retained_keys(&cursor.pin, start.as_deref().unwrap_or_default(), None);
+        let mut walk = merge(retained, self.index.walk(keys, cursor.at), |it| self.key_of(it));
         let (mut pairs, mut left) = (Pairs::default(), budget);
         while left > 0 && pairs.bytes() < PAGE && cursor.sent < limit_of(request) {
             let Some(history) = walk.next() else { break };
@@ -106,8 +108,11 @@ impl KeySpace {
                 left -= 1;
                 continue;
             };
-            let stored = self.records.get(at);
-            let ahead = || walk.ahead().take(limit_of(request) - cursor.sent - 1);
+            let stored = self.stored(at);
+            let ahead = || {
+                let visible = walk.clone().take(MAX_LOAD_COST).filter_map(|it| it.at(cursor.at));
+                visible.take(limit_of(request) - cursor.sent - 1)
+            };
             let (record, cost) = match stored.metadata().filter(|_| request.keys_only) {
                 Some(metadata) => (Poll::Ready(metadata), 1),
                 None => (self.read((at, stored), ahead, left, values), stored.load_cost()),
@@ -128,6 +133,8 @@ impl KeySpace {
             Some(next) if cursor.sent >= limit_of(request) => {
                 let rest = self.count_at(all, next, cursor.at, &mut left);
                 cursor.beyond_limit += rest.keys;
+                cursor.beyond_limit +=
+                    self.retained_keys(&cursor.pin, next, rest.next.as_deref()).count();
                 rest.next
             }
             next => next.map(<[u8]>::to_vec),
@@ -138,7 +145,7 @@ impl KeySpace {
 
 impl StreamCursor {
     fn new(at: i64, current: i64, pin: Pin) -> Self {
-        Self { at, current, next: None, sent: 0, beyond_limit: 0, _pin: pin }
+        Self { at, current, next: None, sent: 0, beyond_limit: 0, pin }
     }
 
     /// Whether an earlier step has returned a page.

@@ -96,8 +96,9 @@ impl KeySpace {
                 Stage::Reading(succeeded, mut results, range) => {
                     let list = list(txn, succeeded);
                     if results.len() == list.len() {
-                        for found in &mut results {
+                        for (found, operation) in results.iter_mut().zip(list) {
                             found.pairs.protect(|| cursor.pin.clone());
+                            found.claim(range_of(operation), list.len());
                         }
                         let found = FoundTxn::new(cursor.window.newest, succeeded, results);
                         return Ok(TxnStep::Done(found));

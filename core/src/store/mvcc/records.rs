@@ -185,7 +185,7 @@ impl Records {
     }
 
     /// The records at or after a revision, oldest first.
-    pub fn since(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> {
+    pub fn since(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> + Clone {
         let after = self.pages.partition_point(|page| page.first <= from);
         let (page, after) = self.pages.split_at(after);
         let page = page.last();
@@ -221,7 +221,7 @@ impl Page {
         self.slots.extend(moved);
     }
 
-    fn iter(&self) -> impl Iterator<Item = (Revision, &Stored)> {
+    fn iter(&self) -> impl Iterator<Item = (Revision, &Stored)> + Clone {
         self.slots.iter().map(|slot| (slot.at(self.first), &slot.stored))
     }
 

@@ -168,7 +168,6 @@ impl InParts for FoundTxn {
     }
 
     fn take_pin(&mut self) -> Option<Pin> {
-        // All ranges share the transaction's pin.
-        self.ranges.iter_mut().fold(None, |pin, range| range.take_pin().or(pin))
+        self.ranges.iter_mut().filter_map(Found::take_pin).reduce(Pin::join)
     }
 }

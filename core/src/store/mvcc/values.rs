@@ -19,6 +19,8 @@ use alloc::vec::Vec;
 use core::task::{Poll, ready};
 use core::{iter, mem};
 
+use bytes::Bytes;
+
 use super::records::Records;
 use super::{Archive, KeySpace, Record, Revision, Stored};
 
@@ -218,7 +220,7 @@ impl Load {
         while let Some(first) = rest.first() {
             let max = run_length(rest, MAX_RUN.min(RUN_PER_HIT * hits));
             hits = 0;
-            for (at, bytes) in self.archive.read(first.at, max) {
+            for (at, bytes) in self.read(first.at, max) {
                 let Some(next) = rest.get(hits).filter(|next| next.at == at) else { continue };
                 let is_intact = crc32c::crc32c(&bytes) == next.crc;
                 let Some(record) = Record::parse(&bytes).filter(|_| is_intact) else { break };
@@ -231,6 +233,15 @@ impl Load {
             }
             rest = &rest[hits..];
         }
+    }
+
+    /// Reads the record at `from` from the spill file, or up to `max` records from the backend.
+    fn read(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)> {
+        let spilled = || Some(Vec::from([(from, self.archive.spill_file()?.read(from)?)]));
+        let records = spilled().unwrap_or_else(|| self.archive.read(from, max));
+        let is_found = records.first().is_some_and(|(at, _)| *at == from);
+        // It may have moved to the spill file between the two reads.
+        if is_found { records } else { spilled().unwrap_or(records) }
     }
 }
 
@@ -296,15 +307,15 @@ impl KeySpace {
         values.fetch(self.backend(), Some(&self.records), records)
     }
 
-    /// Makes the records from `from` on available, until their `cost` reaches `budget`.
-    pub fn fetch_from(
+    /// Makes consecutive `records` available, until their `cost` reaches `budget`.
+    pub fn fetch_from<'a>(
         &self,
-        from: Revision,
+        records: impl Iterator<Item = (Revision, &'a Stored)>,
         budget: usize,
         cost: impl Fn(&Stored) -> usize,
         values: &mut Values,
     ) -> Poll<()> {
-        values.fetch(self.backend(), None, within(budget, cost, self.records.since(from)))
+        values.fetch(self.backend(), None, within(budget, cost, records))
     }
 
     /// Returns one record. If that takes a load, it includes the records `ahead`, up to `budget`.
@@ -316,7 +327,7 @@ impl KeySpace {
         values: &'a mut Values,
     ) -> Poll<&'a Record> {
         if values.get(at, stored).is_none() {
-            let records = iter::once(at).chain(ahead()).map(|at| (at, self.records.get(at)));
+            let records = iter::once(at).chain(ahead()).map(|at| (at, self.stored(at)));
             let records = within(budget.min(MAX_LOAD_COST), Stored::load_cost, records);
             ready!(self.fetch_records(records, values));
         }

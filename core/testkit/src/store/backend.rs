@@ -1,10 +1,11 @@
 //! An in-memory backend from which a store reloads evicted history.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
+use quorate_core::store::{Archive, Recent, Revision, SpillFile, Store, pair_at, pair_key};
 
 use crate::store::harness::Disk;
 
@@ -17,6 +18,34 @@ pub struct DiskCopy {
     pub reads: AtomicUsize,
     /// How many records were read.
     pub records: AtomicUsize,
+    #[doc(hidden)]
+    pub spilled: MemorySpill,
+}
+
+/// A spill file in memory.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct MemorySpill(Mutex<BTreeMap<Revision, Bytes>>);
+
+impl MemorySpill {
+    pub fn records(&self) -> MutexGuard<'_, BTreeMap<Revision, Bytes>> {
+        self.0.lock().unwrap()
+    }
+}
+
+impl SpillFile for MemorySpill {
+    fn write(&self, at: Revision, record: &[u8]) {
+        let before = self.records().insert(at, Bytes::copy_from_slice(record));
+        assert!(before.is_none(), "{at} is spilled twice");
+    }
+
+    fn read(&self, at: Revision) -> Option<Bytes> {
+        self.records().get(&at).cloned()
+    }
+
+    fn remove(&self, at: Revision) {
+        assert!(self.records().remove(&at).is_some(), "{at} was not spilled");
+    }
 }
 
 impl DiskCopy {
@@ -37,6 +66,10 @@ impl DiskCopy {
 }
 
 impl Archive for DiskCopy {
+    fn spill_file(&self) -> Option<&dyn SpillFile> {
+        Some(&self.spilled)
+    }
+
     fn written(&self) -> i64 {
         self.written.load(Ordering::Relaxed)
     }

@@ -9,6 +9,7 @@ mod many_keys;
 mod members;
 mod model;
 mod replaced;
+mod retained;
 mod rows;
 mod rules;
 mod streaming;

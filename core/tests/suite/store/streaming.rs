@@ -24,7 +24,11 @@ use super::cache::{Cached, filled, txn};
 use crate::router::LIMITS;
 
 /// Reads a range as the server does. `reserve` decides on its memory.
-fn find(store: &mut Store, range: &RangeRequest, mut reserve: impl FnMut(usize) -> bool) -> Found {
+pub fn find(
+    store: &mut Store,
+    range: &RangeRequest,
+    mut reserve: impl FnMut(usize) -> bool,
+) -> Found {
     let range = RangeRequest { serializable: true, ..range.clone() };
     let (limits, bypass) = (Limits { page: 50, ..LIMITS }, CacheBypass::default());
     let mut route = Route::new(Call::of_client(Request::Range(range)), false, &limits).unwrap();
@@ -47,7 +51,11 @@ fn find(store: &mut Store, range: &RangeRequest, mut reserve: impl FnMut(usize) 
     found
 }
 
-fn send(store: &mut Store, mut message: LazyMessage, max: usize) -> Result<Vec<u8>, ValuesRemoved> {
+pub fn send(
+    store: &mut Store,
+    mut message: LazyMessage,
+    max: usize,
+) -> Result<Vec<u8>, ValuesRemoved> {
     let (mut sent, mut values, len) = (Vec::new(), Values::deferred(), message.len());
     while !message.is_empty() {
         match message.next_piece(|| &*store, max, &mut values) {
