@@ -80,12 +80,16 @@ async fn compaction_and_defragmentation_neither_wait_for_readers_nor_fail_them()
     let (mut previous, mut plain) =
         (watch(&member, "l", true).await, watch(&member, "l", false).await);
     let mut reader = stalled(&member, "KV/Range", &all()).await;
+    let mut pages = stalled(&member, "KV/RangeStream", &all()).await;
+    let mut backup = stalled(&member, "Maintenance/Snapshot", &SnapshotRequest {}).await;
     let mut writer = stalled(&member, "KV/DeleteRange", &delete_all(true)).await;
     let revision = client.put("other", "").await.unwrap();
     client.kv.compact(CompactionRequest { revision, physical: true }).await.unwrap();
     client.maintenance.defragment(DefragmentRequest {}).await.unwrap();
     let in_use = || metric(&member, "etcd_mvcc_db_total_size_in_use_in_bytes");
-    assert!(in_use() > 20e6);
+    let retained = || metric(&member, "quorate_retained_bytes");
+    wait("the history to be removed", || (in_use() < 1e6).then_some(()));
+    assert!(retained() > 20e6);
 
     assert_whole(&reader.next().await.unwrap());
     let deleted = writer.next::<DeleteRangeResponse>().await.unwrap().prev_kvs;
@@ -93,7 +97,14 @@ async fn compaction_and_defragmentation_neither_wait_for_readers_nor_fail_them()
     assert_eq!(plain.next::<WatchResponse>().await.unwrap().events.len(), KEYS);
     let events = previous.next::<WatchResponse>().await.unwrap().events;
     assert!(events.into_iter().map(|event| event.prev_kv.unwrap().value).eq((0..KEYS).map(value)));
-    wait("the history to be removed", || (in_use() < 1e6).then_some(()));
+    let mut streamed = Vec::new();
+    while let Ok(page) = pages.next::<RangeStreamResponse>().await {
+        streamed.extend(page.range_response.unwrap().kvs);
+    }
+    assert!(streamed.into_iter().map(|kv| kv.value).eq((0..KEYS).map(value)));
+    while backup.next::<SnapshotResponse>().await.unwrap().remaining_bytes > 0 {}
+    drop(backup);
+    wait("the values to be released", || (retained() == 0.0).then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

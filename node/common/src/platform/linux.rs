@@ -16,6 +16,12 @@ pub fn allocate(file: &File, size: u64) -> io::Result<()> {
     Ok(fallocate(file, FallocateFlags::empty(), 0, size)?)
 }
 
+/// Frees the disk space of a part of a file.
+#[doc(hidden)]
+pub fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len)?)
+}
+
 /// Closes the connection if sent data stays unacknowledged for `timeout`.
 pub fn set_tcp_user_timeout(socket: &Socket, timeout: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(timeout))

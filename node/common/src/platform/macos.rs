@@ -13,6 +13,12 @@ pub fn allocate(_file: &File, _size: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Unsupported. The space is freed with the file.
+#[doc(hidden)]
+pub fn punch_hole(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Does nothing. A dead peer is detected by TCP keepalive and retransmission limits.
 pub fn set_tcp_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Result<()> {
     Ok(())

@@ -10,16 +10,17 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fjall::Keyspace;
 use parking_lot::Mutex;
-use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
+use quorate_core::store::{Archive, Recent, Revision, SpillFile, Store, pair_at, pair_key};
 
 use super::StorageError;
 use super::error::salvage_advice;
+use super::spill::Spilled;
 use crate::descriptors::retry;
 use crate::error::ErrorKind;
 use crate::supervisor::fail;
@@ -47,15 +48,22 @@ pub trait Source: Send + Sync {
 pub struct History {
     source: Mutex<Arc<(PathBuf, Box<dyn Source>)>>,
     written: AtomicI64,
+    spilled: OnceLock<Spilled>,
 }
 
 impl History {
     /// Makes `store` read from `source`, which has all its records. `path` is for errors.
     pub fn attach(store: &mut Store, path: &Path, source: impl Source + 'static) -> Arc<Self> {
         let source = Mutex::new(Arc::new((path.to_owned(), Box::new(source) as _)));
-        let history = Arc::new(Self { source, written: AtomicI64::new(store.revision()) });
+        let written = AtomicI64::new(store.revision());
+        let history = Arc::new(Self { source, written, spilled: OnceLock::new() });
         store.archive_in(Arc::clone(&history) as Arc<dyn Archive>, RECENT);
         history
+    }
+
+    /// Lets the store retain values for slow readers, in the same directory as `sibling`.
+    pub fn spill_beside(&self, sibling: &Path) {
+        self.spilled.get_or_init(|| Spilled::beside(sibling));
     }
 
     /// Switches to another source with the same records.
@@ -94,6 +102,10 @@ impl Archive for History {
 
     fn lost(&self, at: Revision) -> ! {
         self.fail_read(at, &"the record is missing or corrupted")
+    }
+
+    fn spill_file(&self) -> Option<&dyn SpillFile> {
+        Some(self.spilled.get()?)
     }
 }
 

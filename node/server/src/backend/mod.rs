@@ -9,6 +9,7 @@
 //!             backpressure.rs      delays batches while many tables are unmerged
 //!             tables.rs    defragments
 //!             history.rs   reads evicted values
+//!             spill.rs     holds compacted values for slow readers
 //!   offline   salvage/     finds the readable rows in corrupt files
 //! ```
 //!
@@ -44,6 +45,7 @@ mod recover;
 pub mod salvage;
 mod snapshot;
 pub mod space;
+mod spill;
 mod stray;
 mod tables;
 

@@ -163,6 +163,11 @@ impl Space {
         data.free.min(wal.free)
     }
 
+    /// Measures the free bytes beyond the reserve of the data disk.
+    pub fn usable_for_data(&self) -> u64 {
+        measure(&self.disks.directories.data).usable()
+    }
+
     /// Returns the last measurements of the data and WAL disks, without a system call.
     pub fn measured_disks(&self) -> (DiskSpace, DiskSpace) {
         let Measurement { data, wal, .. } = self.disks.measure(&self.tables, Duration::MAX);

@@ -148,6 +148,7 @@ fn export_store(member: &Member, page: &mut Page) {
     let (revision, compacted) = (store.revision(), store.compact_revision());
     let (auth_revision, readers) = (store.auth().revision(), store.readers());
     let (alarms, cached) = (store.alarms(0), store.cached_bytes());
+    let retained = store.retained_bytes();
     drop(store);
     page.gauge("etcd_mvcc_db_total_size_in_bytes", "Backend size in bytes.", size);
     let help = "Deprecated alias of etcd_mvcc_db_total_size_in_bytes.";
@@ -156,6 +157,8 @@ fn export_store(member: &Member, page: &mut Page) {
     page.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, in_use);
     let help = "Multi-step reads and backups in progress.";
     page.gauge("etcd_mvcc_db_open_read_transactions", help, readers);
+    let help = "Compacted records that slow readers still need.";
+    page.gauge("quorate_retained_bytes", help, retained);
     page.gauge("quorate_value_cache_bytes", "Values in memory, including unwritten ones.", cached);
     let help = "Values of responses that were in memory.";
     page.counter("quorate_value_cache_hits_total", help, member.loads.hits.get());

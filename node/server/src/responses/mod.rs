@@ -195,7 +195,7 @@ impl Responses {
 pub async fn watch_clients(member: Arc<Member>) {
     loop {
         tokio::time::sleep(Duration::from_millis(CHECK_MILLIS)).await;
-        member.responses.check_clients(member.update_held(|held| held.is_blocked()));
+        member.responses.check_clients(member.update_held(|held| held.is_history_pinned()));
     }
 }
 

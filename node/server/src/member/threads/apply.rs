@@ -215,7 +215,7 @@ impl ApplyThread {
                 Work::Evict => self.evict_due = Some(Instant::now()),
                 Work::Install(snapshot) => {
                     self.install(snapshot);
-                    self.compactor.schedule(Some(Instant::now()));
+                    self.compactor.restart();
                 }
             }
         }
@@ -256,6 +256,7 @@ impl ApplyThread {
         let file = self.snap.join(file_name(snapshot));
         let history =
             attach_snapshot(&mut ready, &file).unwrap_or_else(|error| fail_write(&file, &error));
+        history.spill_beside(&self.snap);
         ready.limit_cache(self.cache_bytes);
         let mut store = self.member.store_mut();
         let (old_store, installed) = member::install(&mut store, ready);
@@ -399,7 +400,7 @@ impl ApplyThread {
                 self.send_if_awaited(removed);
             }
         }
-        step.pause().map(|pause| Instant::now() + pause)
+        self.compactor.pause(step).map(|pause| Instant::now() + pause)
     }
 
     /// Runs one eviction step and schedules the next.

@@ -1,6 +1,7 @@
 //! Finishes a compaction on the apply thread: hashes the keyspace, then removes compacted history.
 //!
 //! Both run in bounded steps, with pauses in which readers and new entries can lock the store.
+//! The steps continue until the records that are retained for slow readers have been released.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ const SWEEP_PAUSE: Duration = Duration::from_millis(10);
 /// The pause between steps of the hash that precedes removal. It visits every key but writes
 /// nothing.
 const HASH_PAUSE: Duration = Duration::from_millis(1);
-/// The pause while readers pin all history that remains to be removed.
+/// The pause while readers pin all history that remains to be removed or released.
 const PINNED_PAUSE: Duration = Duration::from_millis(100);
 
 /// The progress and schedule of a compaction.
@@ -24,6 +25,10 @@ pub struct Compactor {
     sweep_due: Option<Instant>,
     /// When the current removal started.
     sweeping: Option<Instant>,
+    /// Whether the last step left no compacted history to remove.
+    is_finished: bool,
+    /// The delay before retained records may be released, if there are any.
+    release_pause: Option<Duration>,
     /// The origin of the times that [`store::Held`] gets.
     ///
     /// [`store::Held`]: quorate_core::store::Held
@@ -37,13 +42,21 @@ pub enum Step {
     Hashed,
     /// The store has removed its history up to revision `removed`.
     Swept { removed: Option<i64>, left: Left },
+    /// Only retained records were left.
+    Released,
 }
 
 impl Compactor {
     /// The first step is due immediately, because a restart may have interrupted a compaction.
     pub fn new() -> Self {
         let started = Instant::now();
-        Self { sweep_due: Some(started), sweeping: None, started }
+        Self {
+            sweep_due: Some(started),
+            sweeping: None,
+            is_finished: false,
+            release_pause: None,
+            started,
+        }
     }
 
     pub fn due(&self) -> Option<Instant> {
@@ -54,9 +67,15 @@ impl Compactor {
         self.sweep_due = due;
     }
 
-    /// Starts if the store has compacted history and no step is scheduled.
+    /// Starts over with a store from a snapshot, which may be in the middle of a compaction.
+    pub fn restart(&mut self) {
+        (self.sweep_due, self.is_finished) = (Some(Instant::now()), false);
+    }
+
+    /// Starts if the store has compacted history and no removal is running.
     pub fn start_if_needed(&mut self, store: &mut Store) {
-        if self.sweep_due.is_none() && store.has_pending_compaction() {
+        if self.is_finished && store.has_pending_compaction() {
+            self.is_finished = false;
             self.sweep_due = Some(Instant::now());
             self.sweeping = self.sweep_due;
             // A small keyspace is hashed before the client gets its response.
@@ -66,18 +85,29 @@ impl Compactor {
 
     /// Runs one step, and adds its backend deletions to `image`.
     pub fn step(&mut self, member: &Member, image: &mut Image) -> Step {
+        let usable = member.space.usable_for_data();
         let mut store = member.store_mut();
         if store.hash_compaction(SWEEP_BUDGET) {
             return Step::Hashed;
         }
         let begin = Instant::now();
-        let swept = store.sweep(SWEEP_BUDGET);
-        let removed = store.removed();
+        let (swept, spill) = store.sweep_retaining(SWEEP_BUDGET, usable);
+        let (removed, is_retaining) = (store.removed(), store.retained_bytes() > 0);
         member.space.refresh(&store);
         drop(store);
+        self.release_pause =
+            is_retaining.then_some(if spill.has_more { SWEEP_PAUSE } else { PINNED_PAUSE });
+        spill.run();
         let (is_blocked, now) = (swept.left == Left::Pinned, self.started.elapsed());
-        member.update_held(|held| held.note_blocked(is_blocked, now));
+        member.update_held(|held| {
+            held.note_blocked(is_blocked, now);
+            held.note_retaining(is_retaining);
+        });
         let is_done = matches!(swept.left, Left::Nothing);
+        if std::mem::replace(&mut self.is_finished, is_done) {
+            assert!(swept.rows.is_empty(), "a removal runs that has not started");
+            return Step::Released;
+        }
         let compaction = self.sweeping.take_if(|_| is_done);
         member.metrics.keys.count_sweep(swept.rows.len(), begin.elapsed(), compaction);
         if let Some(revision) = removed.filter(|_| is_done) {
@@ -86,16 +116,14 @@ impl Compactor {
         image.push(swept.rows);
         Step::Swept { removed, left: swept.left }
     }
-}
 
-impl Step {
-    /// Returns the delay before the next step, or `None` if the compaction is complete.
-    pub fn pause(self) -> Option<Duration> {
-        match self {
-            Self::Hashed => Some(HASH_PAUSE),
-            Self::Swept { left: Left::More, .. } => Some(SWEEP_PAUSE),
-            Self::Swept { left: Left::Pinned, .. } => Some(PINNED_PAUSE),
-            Self::Swept { left: Left::Nothing, .. } => None,
+    /// Returns the delay after `step`, or `None` if no work is left.
+    pub fn pause(&self, step: Step) -> Option<Duration> {
+        match step {
+            Step::Hashed => Some(HASH_PAUSE),
+            Step::Swept { left: Left::More, .. } => Some(SWEEP_PAUSE),
+            Step::Swept { left: Left::Pinned, .. } => self.release_pause.or(Some(PINNED_PAUSE)),
+            Step::Swept { left: Left::Nothing, .. } | Step::Released => self.release_pause,
         }
     }
 }

@@ -186,6 +186,7 @@ impl Parts {
         let (tasks, taken) = sync_channel(MAX_QUEUED_BATCHES);
         let snapshots = Snapshots::new(snapshotter);
         let history = History::attach(&mut member.store_mut(), &storage.path, storage.rows.clone());
+        history.spill_beside(&storage.path);
         member.store_mut().limit_cache(cache_bytes);
         backup::start(config, member)?;
         storage.progress = Arc::clone(&member.apply_progress);

@@ -2,13 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_client::destination::Destination;
-use quorate_common::fs::{remove_if_there, replace_file};
+use quorate_common::fs::{create_unlinked, remove_if_there, replace_file};
 use quorate_core::archive::coordinator::{Disk, Extent, MARKER, Response, Task};
 use quorate_core::archive::{Request, Upload};
 use quorate_core::router::DiskSpace;
@@ -124,10 +124,4 @@ impl Executor {
 
 fn disk(space: DiskSpace, store_bytes: u64) -> Disk {
     Disk { size: space.size, spare: space.left(store_bytes) }
-}
-
-fn create_unlinked(path: &Path) -> io::Result<File> {
-    remove_if_there(path)?;
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
-    fs::remove_file(path).map(|()| file)
 }
