@@ -401,6 +401,8 @@ counters! {
     ArchiveGaps = "archive gaps",
     /// Responses and watch streams that lost their pin because their client had stalled.
     ResponsesUnpinned = "responses unpinned",
+    /// Bytes of compacted records that were retained for slow readers.
+    BytesRetained = "bytes retained",
     /// Watch messages whose previous values were loaded after their revision was compacted.
     EventsAcrossCompactions = "events past compaction",
     /// Leadership transfers that a lack of disk space caused.

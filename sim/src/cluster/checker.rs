@@ -13,7 +13,7 @@ use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::{Request, ResponseAction};
 use quorate_core::snap::Order;
 use quorate_core::startup::{Incarnation, Roster};
-use quorate_core::store::{AppliedStep, Effects};
+use quorate_core::store::{AppliedStep, Effects, Left};
 use quorate_core::types::RequestId;
 use quorate_core::wal::{FileOp, Recovered, Write};
 use quorate_core::watch::{Dispatch, WatchInput};
@@ -143,6 +143,8 @@ observations! {
     fn on_store_change(member: usize);
     /// A member has run an eviction step, or offered values to its cache.
     fn on_cache_change(member: usize, change: &CacheChange);
+    /// A member has run a step of removal, which has retained this many further bytes for readers.
+    fn on_sweep(member: usize, left: Left, retained: u64);
     /// The core has made a decision about a client's load.
     fn on_load(member: usize, decision: LoadDecision);
     /// A slow reader has received its whole response, or an error.

@@ -62,7 +62,7 @@ pub mod slow_readers;
 mod snapshotter;
 mod stream_queues;
 pub mod streams;
-mod sweeper;
+pub(crate) mod sweeper;
 pub mod symptoms;
 pub mod timeline;
 pub mod v2_expiry;

@@ -191,7 +191,8 @@ pub fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
             stalled.push(ticket.id);
         }
     }
-    memory.tick(Ticks(*period / TICK), running.held.is_blocked(), |id| stalled.contains(&id));
+    memory
+        .tick(Ticks(*period / TICK), running.held.is_history_pinned(), |id| stalled.contains(&id));
     perform_actions(cluster, hooks, member);
     cluster.report(hooks.checker.on_clients_checked(cluster, member));
     schedule_check(cluster, member);

@@ -80,6 +80,15 @@ impl SlowReaders {
         self.all.values().filter(|reader| reader.body.is_some()).count()
     }
 
+    /// Returns the length of each response that holds a pin.
+    pub(crate) fn pinned(&self) -> impl Iterator<Item = usize> {
+        let pinned = self
+            .all
+            .values()
+            .filter(|reader| !reader.read.is_unpinned && matches!(reader.body, Some((_, Some(_)))));
+        pinned.filter_map(|reader| Some(reader.read.announced?.1))
+    }
+
     /// Records that a snapshot has replaced the store that the pins belong to.
     pub fn on_install(&mut self) {
         self.all.values_mut().for_each(|reader| reader.read.is_unpinned = true);

@@ -334,6 +334,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     running.streams.on_install();
     running.installed_at = Some(cluster.now);
     running.installed_revision = Some(running.store.revision());
+    running.held.note_retaining(false);
     running.held.note_blocked(false, Duration::from_micros(cluster.now));
     let loads = running.loads.len() + running.loader.len();
     cluster.out.add(Counter::LoadsAcrossInstalls, loads as u64);

@@ -54,6 +54,12 @@ impl StreamQueues {
         all.for_each(|queued| queued.is_unpinned = true);
     }
 
+    /// Returns the length of each message that holds a pin.
+    pub(crate) fn pinned(&self) -> impl Iterator<Item = usize> {
+        let all = self.all.values().flat_map(|queue| &queue.messages);
+        all.filter(|it| it.pin.is_some() && !it.is_unpinned).map(|it| it.message.encoded_len())
+    }
+
     /// Lets compaction remove the values of a stream's messages. Returns whether any were pinned.
     pub fn unpin(&mut self, stream: StreamId) -> bool {
         let all = self.all.get_mut(&stream).into_iter().flat_map(|queue| &mut queue.messages);

@@ -8,14 +8,19 @@ use quorate_core::store::{Left, Store};
 
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, cache, router};
+use super::{Cluster, Name, cache, disk_space, router};
 use crate::base::counters::Counter;
 use crate::plan::types::{Actor, Moment};
+
+/// Whether compacted records remain, in the keyspace or retained for readers.
+pub(crate) fn has_compacted_history(store: &Store) -> bool {
+    store.has_pending_compaction() || store.retained_bytes() > 0
+}
 
 /// Wakes the sweeper if there is anything to remove or evict.
 pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
     let pause = cluster.plan.settings.compaction_sleep_interval;
-    let has_work = |store: &Store| store.has_pending_compaction() || store.has_to_archive();
+    let has_work = |store: &Store| has_compacted_history(store) || store.has_to_archive();
     if cluster.hosts[member].store().is_some_and(has_work) {
         cluster.wake_after(member, Actor::Sweeper, pause.max(1));
     }
@@ -41,27 +46,36 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
     let Some(running) = cluster.hosts[member].running() else { return };
     cluster.out.add(Counter::HistoryReads, running.history.take_reads());
-    if !running.store.has_pending_compaction() {
+    if !has_compacted_history(&running.store) {
         return;
     }
     if hash_step(cluster, member) {
         extend_deadline(cluster, budget);
         return wake_sweeper(cluster, member);
     }
+    let [data, _] = disk_space::file_systems(cluster, member);
+    let usable = if cluster.plan.settings.retained_records { data.measured.usable() } else { 0 };
     let Some(running) = cluster.hosts[member].running() else { return };
-    let swept = running.store.sweep(budget);
+    let before = running.store.retained_bytes();
+    let (swept, spill) = running.store.sweep_retaining(budget, usable);
+    spill.run();
+    let retained = running.store.retained_bytes();
+    running.held.note_retaining(retained > 0);
     let removed = swept.rows.len();
     running.image.push(swept.rows);
     running.held.note_blocked(swept.left == Left::Pinned, Duration::from_micros(cluster.now));
     let unblocked = running.held.release();
+    let added = retained.saturating_sub(before);
+    cluster.out.add(Counter::BytesRetained, added);
+    cluster.report(hooks.checker.on_sweep(cluster, member, swept.left, added));
     router::deliver_responses(cluster, hooks, member, unblocked);
     cluster.log(format_args!("{} removes {removed} rows", Name(member)));
     cluster.out.count(Counter::SweepSteps);
     cluster.out.add(Counter::RowsRemoved, removed as u64);
-    extend_deadline(cluster, removed);
+    extend_deadline(cluster, removed + usize::from(retained < before));
     match swept.left {
-        Left::Nothing => {}
-        Left::More => wake_sweeper(cluster, member),
+        Left::Nothing if retained == 0 => {}
+        Left::Nothing | Left::More => wake_sweeper(cluster, member),
         Left::Pinned => {
             cluster.out.count(Counter::SweepsPinned);
             wake_sweeper(cluster, member);

@@ -13,8 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use quorate_core::store::{
-    Archive, Batch, Recent, Revision, SnapshotFile, Store, Values, pair_at, pair_key,
+    Archive, Batch, Recent, Revision, SnapshotFile, SpillFile, Store, Values, pair_at, pair_key,
 };
+use quorate_testkit::store::backend::MemorySpill;
 
 use crate::env::backend::DurableStore;
 
@@ -30,6 +31,7 @@ pub struct History {
     reads: AtomicU64,
     /// The records that were ever corrupted, each with the number of corrupted reads that remain.
     corrupted: Mutex<Vec<(Revision, u32)>>,
+    pub(crate) spilled: MemorySpill,
 }
 
 /// An injected error that stops a member.
@@ -153,6 +155,10 @@ impl Archive for History {
             *reads -= 1;
         }
         records
+    }
+
+    fn spill_file(&self) -> Option<&dyn SpillFile> {
+        Some(&self.spilled)
     }
 
     fn lost(&self, at: Revision) -> ! {

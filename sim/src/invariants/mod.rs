@@ -39,6 +39,7 @@ mod maintenance;
 mod monotonic_revision;
 mod pauses;
 mod permissions;
+mod pinned_history;
 mod power_loss;
 mod proposals;
 mod quota;
@@ -100,6 +101,7 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(pauses::Pauses::new(machines))
         .and(transfers::Transfers::new(machines))
         .and(response_memory::ResponseMemory)
+        .and(pinned_history::PinnedHistory)
         .and(power_loss::PowerLoss::default())
         .and(restore::Restore)
         .and(archiving::Archiving::default())

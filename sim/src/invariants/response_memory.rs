@@ -5,19 +5,19 @@
 //! | Waits for the large pool | The pool lacks the memory for it, or for one that may precede it |
 //! | Waits for the small pool, or is canceled while it waits | That pool is full, and its own client has left its share unread |
 //! | Is canceled while it holds memory | Its client has stalled, and another response waits for that memory |
-//! | Loses its pin | Its client has stalled for longer, and a compaction waits |
+//! | Loses its pin | Its client has stalled for longer, and readers keep compacted history |
 //!
 //! Conversely, no response keeps waiting for the memory of a stalled client.
 
 use std::collections::BTreeSet;
 
 use quorate_core::router::ResponseAction;
-use quorate_core::store::Store;
 
 use crate::base::time::{Micros, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::response_memory::{Budget, Owner, Ticket};
+use crate::cluster::sweeper::has_compacted_history;
 use crate::cluster::{Cluster, Name};
 
 pub struct ResponseMemory;
@@ -38,7 +38,7 @@ impl Checker for ResponseMemory {
         owner: Owner,
         action: ResponseAction,
     ) -> Check {
-        let compacts = cluster.hosts[member].store().is_some_and(Store::has_pending_compaction);
+        let compacts = cluster.hosts[member].store().is_some_and(has_compacted_history);
         check(cluster, member, |pools| match action {
             ResponseAction::Cancel => pools.check_cancel(owner),
             ResponseAction::Unpin if compacts => {

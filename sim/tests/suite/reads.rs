@@ -78,6 +78,18 @@ fn compaction_fails_a_slow_reader_only_after_its_pin_expires() {
 }
 
 #[test]
+fn compaction_retains_the_values_of_slow_readers_and_watchers() {
+    let watcher = "op 901 client 1 think 0s watch s0 k1.. prev; \
+                   op 902 client 1 think 1s pace s0 400ms";
+    for client in ["slow-read-every 1", watcher] {
+        let counters = run(plan(&format!("retained-records on; {client}")));
+        assert!(counters.get(Counter::BytesRetained) > 0, "{client}");
+        assert_eq!(counters.get(Counter::ResponsesCompacted), 0);
+        assert_eq!(counters.get(Counter::WatchesResumed), 0);
+    }
+}
+
+#[test]
 fn large_responses_wait_for_memory_and_stalled_ones_lose_it_only_after_the_timeout() {
     let run_with = |timeout| {
         let settings = format!("slow-read-every 1; response-pin-timeout {timeout}");

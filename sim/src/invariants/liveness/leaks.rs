@@ -46,6 +46,9 @@ fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
     if running.store.has_pending_compaction() {
         return Some("compacted history");
     }
+    if running.store.retained_bytes() > 0 || !running.history.spilled.records().is_empty() {
+        return Some("retained records for a finished read");
+    }
     if running.store.has_to_archive() {
         return Some("old values in memory that are already in the backend");
     }

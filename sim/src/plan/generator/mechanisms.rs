@@ -6,8 +6,12 @@ use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Limit, Plan, Settings};
 
 /// Everything that the server cannot turn off. A new mechanism is off in plan files, and on here.
-pub(super) const SERVER: Settings =
-    Settings { peer_streams: true, bulk_fragments: true, ..Settings::DEFAULT };
+pub(super) const SERVER: Settings = Settings {
+    peer_streams: true,
+    bulk_fragments: true,
+    retained_records: true,
+    ..Settings::DEFAULT
+};
 
 /// The share of seeds that turn off mechanisms, per million.
 const SWITCHED_PPM: u32 = 50_000;
@@ -27,6 +31,7 @@ pub(super) fn base(seed: u64) -> Settings {
         fast_failover: is_on("connections") && is_on("failover"),
         disk_reports: is_on("disk reports"),
         compaction_hashes: is_on("hashes"),
+        retained_records: is_on("retention"),
         value_cache: is_on("eviction") && is_on("cache"),
         recent_changes: or_zero("eviction", SERVER.recent_changes),
         batching_threshold: or_zero("batching", SERVER.batching_threshold),

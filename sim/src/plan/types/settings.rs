@@ -157,6 +157,8 @@ settings! {
         compaction_sleep_interval: Micros = 10 * MILLI, POSITIVE_TIME.up_to(1);
         /// Members remember the hashes of compactions.
         compaction_hashes: bool = true, Switch;
+        /// A compaction retains the records that slow readers need, instead of waiting for them.
+        retained_records: bool = false, Switch;
         /// Age at which the leader compacts history; `0s` for never.
         auto_compaction_retention: Micros = 0, TICKS_OR_NEVER;
         /// Time between comparisons of the members' hashes; `0s` for never.
