@@ -23,7 +23,7 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 use super::message::{EncodedEvent, Events};
 use super::request::Filter;
 use crate::api::field_len;
-use crate::store::{Kind, OmittedPrevious, Record, Reference, Written};
+use crate::store::{Kind, OmittedPrevious, Pin, Record, Reference, Written};
 
 /// Field 11 of `WatchResponse`: an event.
 const EVENT: u8 = 0x5a;
@@ -79,7 +79,12 @@ impl<'a> Batch<'a> {
     }
 
     fn chunk(&self, first: i64, events: Vec<EncodedEvent>) -> Chunk {
-        Chunk { first, events: Events::new(events, || self.omitted.pin()) }
+        Chunk { first, events: Events::new(events, || self.pin()) }
+    }
+
+    /// Protects all omitted values.
+    pub fn pin(&self) -> Option<Pin> {
+        self.omitted.pin()
     }
 }
 

@@ -72,18 +72,18 @@ impl Events {
     }
 
     /// Splits the events into parts smaller than `limit` bytes. An oversized event gets its own
-    /// part.
-    pub(super) fn split(&self, limit: usize) -> Vec<Self> {
+    /// part. Each claims its own values from `pin`.
+    pub(super) fn split(&self, limit: usize, pin: impl Fn() -> Option<Pin>) -> Vec<Self> {
         let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
         for event in self.iter() {
             if !part.is_empty() && bytes + event.len() >= limit {
-                parts.push(Self::new(core::mem::take(&mut part), || self.pin.clone()));
+                parts.push(Self::new(core::mem::take(&mut part), &pin));
                 bytes = 0;
             }
             bytes += event.len();
             part.push(event);
         }
-        parts.push(Self::new(part, || self.pin.clone()));
+        parts.push(Self::new(part, &pin));
         parts
     }
 }

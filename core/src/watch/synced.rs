@@ -61,13 +61,13 @@ impl Hub {
                 return Some(chunk.first);
             }
             watcher.had_events = true;
-            self.send_events(id, &chunk.events);
+            self.send_events(id, &chunk.events, batch);
         }
         None
     }
 
     /// Sends one message, fragmented if it is too large and the watcher allows it.
-    fn send_events(&mut self, id: WatcherId, events: &Events) {
+    fn send_events(&mut self, id: WatcherId, events: &Events, batch: &Batch<'_>) {
         let Watcher { stream, watch_id, fragment, .. } = self.watchers[&id];
         let head = WatchResponse { watch_id: watch_id.0, ..self.response(self.published) };
         let whole = Message::with_events(head.clone(), events.clone());
@@ -75,16 +75,22 @@ impl Hub {
         if !fragment || events.len() == 1 || whole.encoded_len() < limit {
             return self.send(stream, whole);
         }
-        self.send_fragments(stream, &head, events);
+        self.send_fragments(stream, &head, events, batch);
     }
 
-    fn send_fragments(&mut self, stream: StreamId, head: &WatchResponse, events: &Events) {
+    fn send_fragments(
+        &mut self,
+        stream: StreamId,
+        head: &WatchResponse,
+        events: &Events,
+        batch: &Batch<'_>,
+    ) {
         let head = WatchResponse { fragment: true, ..head.clone() };
         let capacity = self
             .settings
             .fragment
             .saturating_sub(Message::without_events(head.clone()).encoded_len());
-        let parts = events.split(capacity);
+        let parts = events.split(capacity, || batch.pin());
         let last = parts.len() - 1;
         for (at, part) in parts.into_iter().enumerate() {
             let head = WatchResponse { fragment: at < last, ..head.clone() };
