@@ -31,7 +31,6 @@ pub(super) fn base(seed: u64) -> Settings {
         fast_failover: is_on("connections") && is_on("failover"),
         disk_reports: is_on("disk reports"),
         compaction_hashes: is_on("hashes"),
-        retained_records: is_on("retention"),
         value_cache: is_on("eviction") && is_on("cache"),
         recent_changes: or_zero("eviction", SERVER.recent_changes),
         batching_threshold: or_zero("batching", SERVER.batching_threshold),
@@ -57,6 +56,12 @@ impl Plan {
             it.pre_vote = is_on(it.seed, "pre-vote");
             it.check_quorum = is_on(it.seed, "check quorum");
         }
+        self
+    }
+
+    /// Lets a compaction wait for slow readers in a few plans, as `Store::sweep` does.
+    pub(super) fn with_retained_records(mut self) -> Self {
+        self.settings.retained_records = is_on(self.settings.seed, "retention");
         self
     }
 
