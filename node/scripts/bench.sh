@@ -10,6 +10,7 @@
 #   BENCHMARK=<path>    etcd's load generator: adds the part `go`, in which that is the client
 #   ONLY=loads|guarded|watch|values|large|catch-up|go   some parts of it (several: ONLY="watch large")
 #   ONLY=memory|history|delete|failover|churn|backup    more parts; bench_limits.sh has their sizes
+#   ONLY=fleet                                          a large cluster's steady load; see bench_fleet.sh
 #   ONLY=network                                        shaped links; see bench_network.sh
 #
 # What is fair here:
@@ -31,7 +32,7 @@ SUBJECT=${SUBJECT:-$QUORATE}
 BASE_PORT=${BASE_PORT:-25000}
 KEY_SIZE=${KEY_SIZE:-20}
 VAL_SIZE=${VAL_SIZE:-256}
-ONLY=${ONLY:-loads guarded watch values large catch-up memory history delete failover churn backup network${BENCHMARK:+ go}}
+ONLY=${ONLY:-loads guarded watch values large catch-up memory history delete failover churn fleet backup network${BENCHMARK:+ go}}
 CTL=("$QUORATE" ctl)
 if [[ -n ${QUICK:-} ]]; then
   ROUNDS=${ROUNDS:-1} CLIENTS=(1 64) KEYS=10000 SCALE=1 MILLION=100000 MANY=20000 WINDOW=2
@@ -44,6 +45,7 @@ MEMBERS=1 SERVER=
 for name in ${!ETCDCTL_*} ${!ETCD_*}; do unset "$name"; done
 
 source node/scripts/cluster.sh
+source node/scripts/bench_fleet.sh
 source node/scripts/bench_go.sh
 source node/scripts/bench_limits.sh
 trap 'stop_all; rm -rf "$DIR"' EXIT
@@ -374,7 +376,7 @@ fi
 if [[ $ONLY == *catch-up* ]]; then
   in_turns catch_up "catching up a member"
 fi
-for part in memory history delete failover churn; do
+for part in memory history delete failover churn fleet; do
   [[ $ONLY != *$part* ]] || in_turns "${part}_turn" "$part"
 done
 if [[ $ONLY == *backup* ]]; then

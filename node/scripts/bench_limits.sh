@@ -133,7 +133,7 @@ failover_turn() {
   stop_cluster
 }
 
-cpu_ms() { awk -v hz="$(getconf CLK_TCK)" '{print int(($14 + $15) * 1000 / hz)}' "/proc/${PID[1]}/stat"; }
+cpu_ms() { awk -v hz="$(getconf CLK_TCK)" '{print int(($14 + $15) * 1000 / hz)}' "/proc/$1/stat"; }
 written_mb() { awk '$1 == "write_bytes:" {print int($2 / 1e6)}' "/proc/${PID[1]}/io"; }
 
 # A load like that of Kubernetes. While a watcher with prev_kv follows all keys, they get as many
@@ -150,7 +150,7 @@ churn_turn() {
   while sleep 0.5; do du -sm "$DIR/m1" 2>/dev/null || true; done >"$DIR/sizes" &
   sampler=$!
   pause 1
-  cpu=$(cpu_ms) written=$(written_mb)
+  cpu=$(cpu_ms "${PID[1]}") written=$(written_mb)
   for _ in 1 2 3 4; do
     before=$(revision)
     load put --endpoints "$TARGET" --clients 32 --conns 4 --val-size 4000 \
@@ -158,7 +158,7 @@ churn_turn() {
     slow_ctl compaction --physical "$before" >/dev/null
   done
   pause 8
-  figure "$1" "$title: CPU for overwrites and compactions, ms" $(($(cpu_ms) - cpu))
+  figure "$1" "$title: CPU for overwrites and compactions, ms" $(($(cpu_ms "${PID[1]}") - cpu))
   figure "$1" "$title: written to disk, MB" $(($(written_mb) - written))
   kill "$sampler"
   kill "$watcher" || fail "the watcher was canceled"
@@ -166,9 +166,9 @@ churn_turn() {
   figure "$1" "$title: mean disk use, MiB" "$(awk '{sum += $1} END {print sum / NR}' "$DIR/sizes")"
   figure "$1" "$title: peak disk use, MiB" "$(awk '$1 > max {max = $1} END {print max}' "$DIR/sizes")"
   starts=$(slow_ctl get '' --prefix --keys-only | awk -v page="$page" 'NF && n++ % page == 0')
-  cpu=$(cpu_ms)
+  cpu=$(cpu_ms "${PID[1]}")
   for key in $starts; do slow_ctl get "$key" --from-key --limit "$page" >/dev/null; done
-  figure "$1" "$title: CPU for lists, ms" $(($(cpu_ms) - cpu))
+  figure "$1" "$title: CPU for lists, ms" $(($(cpu_ms "${PID[1]}") - cpu))
   figure "$1" "$title: anonymous memory, MiB" "$(anonymous_mib "${PID[1]}")"
   stop_cluster
 }
@@ -185,12 +185,12 @@ backup_cpu() {
     for url in '' "$DIR/archive"; do
       EXTRA=("--backup-url=$url")
       begin "$2"
-      start=$(cpu_ms)
+      start=$(cpu_ms "${PID[1]}")
       load put --endpoints "$TARGET" --val-size "$VAL_SIZE" --key-space-size "$KEYS" \
         --clients "$clients" --conns $((clients == 1 ? 1 : 9)) --total "$total" >/dev/null
       pause 5
       [[ -z $url ]] || await is_archived
-      used+=($(($(cpu_ms) - start)))
+      used+=($(($(cpu_ms "${PID[1]}") - start)))
       stop_cluster
       ! grep 'not keeping up' "$DIR/m1.log" || fail "the archive skipped some of the puts"
     done

@@ -55,6 +55,7 @@ mod archive_reading;
 mod archive_s3;
 mod backup;
 mod bad_disks;
+mod bench;
 mod blocked_logs;
 mod certificates;
 mod cluster;

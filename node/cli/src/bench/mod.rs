@@ -4,12 +4,13 @@
 //! Reading order: `request` (the requests), `wire` (a connection), `access` (TLS and
 //! authentication), `load` (unary calls), `watch` (watchers), `keepalive` (leases), `process` (CPU
 //! and memory), `report` (the output), `echo` (a baseline server without a store), `compare`
-//! (tables of several runs), `growth` and `chart` (scaling).
+//! (tables of several runs), `growth` and `chart` (scaling), `fleet` (a mixed load).
 
 mod access;
 mod chart;
 mod compare;
 mod echo;
+mod fleet;
 mod growth;
 mod idle;
 mod keepalive;
@@ -108,6 +109,8 @@ enum Command {
         #[arg(long)]
         grant: bool,
     },
+    /// Runs the steady load of a large Kubernetes cluster, and compacts the store's history.
+    Fleet(fleet::Fleet),
     /// Formats the results of scripts/bench.sh as tables.
     Compare {
         /// Results file in JSON Lines format.
@@ -259,6 +262,7 @@ impl Command {
                 let plan = load.watch_load(val_size as usize, watchers, streams).await?;
                 return load.print_summary(measure_watch(plan, &load.pid).await?);
             }
+            Self::Fleet(fleet) => return fleet.run().await.map(|()| ExitCode::SUCCESS),
             Self::Compare { results } => {
                 write_stdout(&parse_file(&results, compare::tables)?);
                 return Ok(ExitCode::SUCCESS);

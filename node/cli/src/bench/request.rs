@@ -218,6 +218,14 @@ pub fn write_decimal(field: &mut [u8], mut number: u64) {
     assert_eq!(number, 0, "the key size was validated");
 }
 
+/// Returns a value that stores cannot compress.
+pub fn random_value(seed: u64, size: usize) -> Bytes {
+    let mut random = Random(Random(seed).next());
+    let mut value = vec![0; size];
+    value.as_chunks_mut().0.fill_with(|| random.next().to_le_bytes());
+    value.into()
+}
+
 /// SplitMix64, which is cheap and sufficient for keys and values.
 struct Random(u64);
 

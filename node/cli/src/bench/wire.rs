@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
+use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, Uri, Version};
 use prost::Message;
 use tokio::net::TcpStream;
@@ -62,6 +63,14 @@ impl Connection {
         // If the connection fails, the calls on it return the same error.
         tokio::spawn(connection);
         Ok(Self { requests, head })
+    }
+
+    /// Returns a handle for calls of another method on the same socket.
+    pub fn with_method(&self, path: &'static str) -> Self {
+        let (mut other, mut uri) = (self.clone(), self.head.uri().clone().into_parts());
+        uri.path_and_query = Some(PathAndQuery::from_static(path));
+        *other.head.uri_mut() = Uri::from_parts(uri).expect("only the path has changed");
+        other
     }
 
     /// Sends one framed message, and waits for the response.
