@@ -34,6 +34,8 @@
 //!   count, and panic when it later replays that journal after rotating to a newer one.
 //! - Sealed memtables do not accumulate while fjall's worker runs or waits for a merge. Four of
 //!   them would halt all writes.
+//! - Nothing is compressed, because recovery and salvage parse the files. fjall compresses by default
+//!   if any crate in the program enables its `lz4` feature.
 
 mod backpressure;
 mod check;
@@ -53,9 +55,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fjall::config::PartitioningPolicy;
+use fjall::config::{CompressionPolicy, PartitioningPolicy};
 use fjall::{
-    AbstractTree, Database, DatabaseBuilder, Keyspace, KeyspaceCreateOptions, PersistMode,
+    AbstractTree, CompressionType, Database, DatabaseBuilder, Keyspace, KeyspaceCreateOptions,
+    PersistMode,
 };
 use quorate_common::descriptors;
 use quorate_common::fs::sync_directory;
@@ -286,6 +289,8 @@ fn options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(MEMTABLE_BYTES)
         .compaction_strategy(backpressure::merge_strategy())
+        .data_block_compression_policy(CompressionPolicy::disabled())
+        .index_block_compression_policy(CompressionPolicy::disabled())
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
         .filter_block_partitioning_policy(PartitioningPolicy::all(true))
 }
@@ -300,7 +305,11 @@ fn cached_tables() -> usize {
 
 fn builder(path: &Path) -> DatabaseBuilder<Database> {
     let files = cached_tables();
-    Database::builder(path).cache_size(CACHE).worker_threads(1).max_cached_files(Some(files))
+    Database::builder(path)
+        .cache_size(CACHE)
+        .worker_threads(1)
+        .max_cached_files(Some(files))
+        .journal_compression(CompressionType::None)
 }
 
 #[cfg(test)]

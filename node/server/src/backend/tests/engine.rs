@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fjall::{AbstractTree, KeyspaceCreateOptions};
 use quorate_core::store::{RefillStep, Row};
 
-use super::scratch;
+use super::{files, scratch};
 use crate::backend::{
     KEYSPACE, MEMTABLE_BYTES, Recovery, Storage, StorageError, builder, journal, options,
 };
@@ -17,7 +17,7 @@ fn row(bytes: usize) -> Vec<Row> {
     vec![Row { key: "key".into(), value: Some(Bytes::from(vec![1; bytes])) }]
 }
 
-fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
+pub fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
     let database = builder(path).worker_threads_unchecked(0).open().unwrap();
     let rows = database.keyspace(KEYSPACE, || options).unwrap();
     Storage {
@@ -27,6 +27,17 @@ fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
         progress: Default::default(),
         journal_with_clear: None,
     }
+}
+
+/// CI also runs this with fjall's `lz4` feature, which changes its defaults.
+#[test]
+fn journals_and_tables_are_not_compressed() {
+    let directory = scratch();
+    let storage = without_worker(directory.path(), options());
+    storage.write(row(50_000)).unwrap();
+    assert_eq!(Recovery::read(directory.path()).unwrap().corruption(), None);
+    storage.defragment().unwrap();
+    assert!(files(storage.rows.path()).values().any(|file| file.len() > 50_000));
 }
 
 #[test]
