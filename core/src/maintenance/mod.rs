@@ -4,6 +4,7 @@
 mod auto_compaction;
 mod auto_defrag;
 mod corruption_check;
+mod early_merge;
 mod v2_expiry;
 mod write_stall;
 
@@ -14,6 +15,8 @@ pub use auto_defrag::Sizes;
 pub use corruption_check::{
     HashCheck, HashCheckInput, HashCheckOutput, HashCheckSchedule, HashQuery, MemberSample,
 };
+#[doc(hidden)]
+pub use early_merge::EarlyMerge;
 pub use v2_expiry::V2Expiry;
 pub use write_stall::Unmerged;
 

@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::api::etcdserverpb::AlarmMember;
-use quorate_core::maintenance::Sizes;
+use quorate_core::maintenance::{EarlyMerge, Sizes};
 use quorate_core::member::{RESUME_BYTES, SpaceState};
 use quorate_core::router::{DiskSpace, WriteCapacity};
 use quorate_core::snap::{Chunk, SnapshotSpace, space_for_tables};
@@ -245,6 +245,11 @@ impl Space {
             tracing::info!(before, after, seconds, "reclaimed disk space after compaction");
         }
         Ok(())
+    }
+
+    /// Merges new tables before fjall would merge them with cold data.
+    pub fn merge_early(&self) -> Result<(), StorageError> {
+        self.tables.merge_early(EarlyMerge::SMALLEST)
     }
 
     /// Waits for a running merge, and rejects later ones.

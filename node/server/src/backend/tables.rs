@@ -1,8 +1,11 @@
-//! Measures and defragments the backend's tables.
+//! Measures, merges and defragments the backend's tables.
 //!
 //! A superseded row stays on disk until fjall happens to merge its table. Defragmentation and
 //! `member/threads/reclaim.rs` merge all tables while the member keeps serving. fjall replaces its
 //! manifest atomically, so a crash leaves either the old tables or the new ones.
+//!
+//! fjall's worker uses the strategy that was stored when the keyspace was created. Early merges
+//! (the core's `EarlyMerge`) pass their own, so they work in the directories of every release.
 //!
 //! fjall retains old versions of the table set for snapshot readers until its next memtable
 //! rotation. They pin the files of merged tables and the memory of flushed rows, so they are
@@ -17,12 +20,14 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::sleep;
 
+use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Keyspace, SeqNo};
-use lsm_tree::AnyTree;
+use lsm_tree::{AnyTree, Table};
 use quorate_common::clock::TICK;
+use quorate_core::maintenance::EarlyMerge;
 
 use super::StorageError;
 use super::check::TABLES;
@@ -62,7 +67,40 @@ impl Tables {
         if let Some(reason) = &*closed {
             return Err(StorageError::Failed(reason.clone()));
         }
-        self.merge_all().inspect_err(|error| match error {
+        self.merge_all().inspect_err(|error| self.handle_failure(error, &mut closed))
+    }
+
+    /// Runs one step of an early merge, if one is due.
+    pub fn merge_early(&self, smallest: EarlyMerge) -> Result<(), StorageError> {
+        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(merge) = smallest.plan(self.bytes(), &self.new_tables()) else { return Ok(()) };
+        wait_for_free_descriptors(&self.path);
+        if closed.is_some() || self.is_merging() {
+            return Ok(());
+        }
+        let strategy = Leveled::default()
+            .with_l0_threshold(EarlyMerge::THRESHOLD)
+            .with_table_target_size(merge.table_bytes);
+        // Reads use the latest version, so none needs a superseded row.
+        let merged = self.rows.tree.compact(Arc::new(strategy), SeqNo::MAX);
+        merged
+            .map_err(|error| fjall::Error::from(error).into())
+            .inspect_err(|error| self.handle_failure(error, &mut closed))
+    }
+
+    /// Returns the sizes of the unmerged tables, newest first.
+    fn new_tables(&self) -> Vec<u64> {
+        let version = self.rows.tree.current_version();
+        let size = |table: &Table| table.metadata.file_size;
+        version.l0().iter().map(|run| run.iter().map(size).sum()).collect()
+    }
+
+    fn is_merging(&self) -> bool {
+        matches!(&self.rows.tree, AnyTree::Standard(tree) if tree.is_compacting())
+    }
+
+    fn handle_failure(&self, error: &StorageError, closed: &mut Option<String>) {
+        match error {
             StorageError::Failed(_) => fail_write(&self.path, error),
             StorageError::Corrupt(what) => {
                 *closed = Some(format!(
@@ -71,7 +109,7 @@ impl Tables {
                     salvage_advice(&self.path)
                 ));
             }
-        })
+        }
     }
 
     pub(super) fn merge_all(&self) -> Result<(u64, u64), StorageError> {
@@ -91,13 +129,13 @@ impl Tables {
 
     /// Waits for the merge that fjall's worker is running, if any.
     pub fn wait_for_worker(&self) {
-        while matches!(&self.rows.tree, AnyTree::Standard(tree) if tree.is_compacting()) {
+        while self.is_merging() {
             supervisor::check();
             sleep(TICK);
         }
     }
 
-    /// Waits for a running full merge to finish.
+    /// Waits for a running full or early merge to finish.
     pub fn wait_for_merge(&self) {
         drop(self.closed.lock());
     }

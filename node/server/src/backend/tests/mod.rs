@@ -10,6 +10,7 @@
 //! ```
 //! Entries are derived from a seed, so the expected store can be rebuilt for any index.
 
+mod cold_data;
 mod engine;
 mod foreign;
 pub mod writer;

@@ -1,9 +1,10 @@
-//! The thread that automatically frees the disk space of compacted history.
+//! The thread that merges tables, which is too slow for the storage thread.
 //!
-//! It checks whether to merge after each removal becomes durable, because an earlier merge would
-//! keep the rows. Merging is too slow for the storage thread.
+//! It checks for an early merge after each batch. It frees the disk space of compacted history only
+//! after a removal becomes durable, because a merge before that would keep the rows.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use crate::error::Error;
@@ -14,6 +15,8 @@ use crate::supervisor::spawn;
 pub struct Reclaimer {
     /// The compact revision of the last reported removal.
     removed: Option<i64>,
+    /// Whether the thread has yet to see that removal.
+    has_removal: Arc<AtomicBool>,
     wakeups: SyncSender<()>,
 }
 
@@ -22,21 +25,30 @@ impl Reclaimer {
     pub fn start(member: &Arc<Member>) -> Result<Self, Error> {
         let (wakeups, woken) = sync_channel(1);
         let member = Arc::clone(member);
-        spawn("reclaim", move || run(&member, &woken))?;
-        Ok(Self { removed: None, wakeups })
+        let has_removal = Arc::<AtomicBool>::default();
+        let reclaimer = Self { removed: None, has_removal: Arc::clone(&has_removal), wakeups };
+        spawn("reclaim", move || run(&member, &has_removal, &woken))?;
+        Ok(reclaimer)
     }
 
-    /// Reports that the removal up to this compact revision is durable.
+    /// Reports a durable batch, which includes the removal up to this compact revision.
     pub fn notify(&mut self, removed: Option<i64>) {
         if std::mem::replace(&mut self.removed, removed) != removed {
-            // This fails if a wakeup is already pending.
-            let _ = self.wakeups.try_send(());
+            self.has_removal.store(true, Ordering::SeqCst);
         }
+        // This fails if a wakeup is already pending.
+        let _ = self.wakeups.try_send(());
     }
 }
 
-fn run(member: &Member, woken: &Receiver<()>) {
+fn run(member: &Member, has_removal: &AtomicBool, woken: &Receiver<()>) {
     for () in woken {
+        if let Err(error) = member.space.merge_early() {
+            tracing::warn!("cannot merge the backend's tables: {error}");
+        }
+        if !has_removal.swap(false, Ordering::SeqCst) {
+            continue;
+        }
         if let Err(error) = member.space.reclaim(|| member.store().size_in_use()) {
             tracing::warn!("cannot reclaim disk space after compaction: {error}");
         }
