@@ -16,7 +16,9 @@ use quorate_core::wal::{FileOp, ReadDisk};
 
 use crate::descriptors::retry;
 
-static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
+/// One page. Linux sizes the folios of its page cache by the write that creates them, and charges a
+/// whole folio to each later append, both in `write_bytes` and toward its limits on dirty memory.
+static ZEROS: [u8; 4096] = [0; 4096];
 
 /// A directory in which planned file operations are executed.
 #[derive(Debug)]
@@ -188,5 +190,25 @@ fn describe(op: &FileOp) -> String {
         FileOp::Rename { from, to } => format!("rename {from} to {to}"),
         FileOp::Remove { name } => format!("remove {name}"),
         FileOp::SyncDir => "sync the directory".to_owned(),
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    fn write_calls() -> u64 {
+        let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("syscw: ")?.parse().ok()).unwrap()
+    }
+
+    /// The charge of a later append depends on the kernel and the file system, so this tests its cause.
+    #[test]
+    fn a_segment_is_zero_filled_page_by_page() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, before) = (directory.path().join("segment"), write_calls());
+        create_zeroed(&path, 1 << 20, true).unwrap();
+        assert_eq!(write_calls() - before, 256);
+        assert_eq!(fs::read(path).unwrap(), vec![0; 1 << 20]);
     }
 }
