@@ -16,6 +16,7 @@ DOORS=(
   'quorate_core::member::Member::flush'
   'quorate_core::wal::plan::Wal::plan'
   'quorate_core::store::apply::*::dispatch'
+  'quorate_core::store::apply::*::resume'
   'quorate_core::watch::actor::WatchActor::step'
   'quorate_core::router::route::Route::read_store_within'
 )
