@@ -1,4 +1,4 @@
-//! Any text is either rejected, or parses to a plan that round-trips.
+//! Any text is either rejected, or parses to an experiment or to a plan that round-trips.
 
 use std::fs;
 use std::path::Path;
@@ -6,6 +6,8 @@ use std::path::Path;
 use quorate_reached::fuzz::Fuzz;
 use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
+use quorate_sim::run::startup::StartupPlan;
+use quorate_sim::search::experiment::Experiment;
 
 const WORDS: [&str; 24] = [
     "fault 1 at 1s for 1s ",
@@ -49,6 +51,31 @@ fn fuzz_plans() {
         match String::from_utf8_lossy(text).parse::<Plan>() {
             Ok(plan) => assert_eq!(plan.text(Format::V2).parse(), Ok(plan)),
             Err(error) => assert!(!error.to_string().is_empty()),
+        }
+    });
+}
+
+#[test]
+fn fuzz_startup_plans() {
+    let seeds = (1..20).map(|seed| StartupPlan::draw(seed).to_string());
+    let words = ["old-handshake\n", "no-probe\n", " overlap ", "18446744073709551615", "#", "\n"];
+    Fuzz::new("startup-plans").seeds(seeds).words(words).tried(5000).run(|text| {
+        match String::from_utf8_lossy(text).parse::<StartupPlan>() {
+            Ok(plan) => assert_eq!(plan.to_string().parse(), Ok(plan)),
+            Err(error) => assert!(!error.to_string().is_empty()),
+        }
+    });
+}
+
+#[test]
+fn fuzz_experiments() {
+    let seeds = Experiment::SHIPPED.iter().map(|(_, text)| *text);
+    let words = ["vary $x 1 2\n", "$x", "case a b: ", " | ", "seeds 1..", "model leader-crash\n"];
+    let fuzz = Fuzz::new("experiments").seeds(seeds).words(words.into_iter().chain(WORDS));
+    // Each of up to 256 variants has its own plan.
+    fuzz.memory(256 * 1000).tried(2000).run(|text| {
+        if let Err(error) = String::from_utf8_lossy(text).parse::<Experiment>() {
+            assert!(!error.to_string().is_empty());
         }
     });
 }

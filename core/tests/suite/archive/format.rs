@@ -11,7 +11,7 @@ use super::{Bucket, HOUR, Member, config};
 /// Each line has the name of an object or `record`, and the content in hexadecimal.
 const V1: &str = include_str!("v1.txt");
 
-fn stored() -> (Bucket, Bytes) {
+pub(super) fn stored() -> (Bucket, Bytes) {
     let mut bucket = Bucket::default();
     for (name, hex) in V1.lines().map(|line| line.split_once(' ').unwrap()) {
         let bytes =

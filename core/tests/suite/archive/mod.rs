@@ -4,6 +4,7 @@ mod archiver;
 mod clocks;
 mod coordinator;
 mod format;
+mod fuzz;
 mod history;
 mod restore;
 
