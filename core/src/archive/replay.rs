@@ -3,7 +3,7 @@
 //! After each entry, the revision and the state hash must be those that the member recorded. So
 //! any generation of the same history can supply an entry, and no other can.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -15,10 +15,13 @@ use super::format::{GenerationId, Item, Mark};
 use super::objects::{Objects, Read, Source};
 use super::outcome::Flaw;
 use crate::api::wire::Command;
+use crate::api::wire::command::Action;
 use crate::entry::Entry;
-use crate::request::check;
+use crate::quorum::Configuration;
+use crate::request::{check, requester};
 use crate::store::{Left, Loader, Reader, Store};
 use crate::types::Index;
+use crate::version::Running;
 
 /// The number of changes per step of removing compacted history.
 const SWEEP_BUDGET: usize = 10_000;
@@ -158,10 +161,30 @@ fn apply(store: &mut Store, (mark, command): &Item) -> Result<(), Flaw> {
     if mark.id.index != store.applied().index.next() || mark.id.term < store.applied().term {
         return Err(Flaw::Malformed);
     }
-    let action = Command::decode(command.clone()).map_err(|_| Flaw::Malformed)?.action;
-    if !action.map_or(command.is_empty(), |action| check(&action).is_ok()) {
+    let decoded = Command::decode(command.clone()).map_err(|_| Flaw::Malformed)?;
+    if !is_applicable(&decoded, store) {
+        return Err(Flaw::Malformed);
+    }
+    if !decoded.action.map_or(command.is_empty(), |action| check(&action).is_ok()) {
         return Err(Flaw::Unsupported);
     }
     store.replay(&Entry { index: mark.id.index, term: mark.id.term, command });
     if Mark::of(store, mark.unix_ms) == *mark { Ok(()) } else { Err(Flaw::Diverged) }
+}
+
+/// Validates the fields that the proposing member fills in. `check` covers those of the client.
+fn is_applicable(command: &Command, store: &Store) -> bool {
+    match &command.action {
+        Some(Action::LeaseGrant(grant)) => grant.id != 0 && grant.ttl >= 1,
+        Some(Action::Configuration(new)) => {
+            let ids: BTreeSet<_> = new.members.iter().map(|member| member.id).collect();
+            !ids.is_empty() && ids.len() == new.members.len()
+        }
+        Some(Action::Voters(voters)) => Configuration::from(voters)
+            .all()
+            .all(|id| store.members().iter().any(|it| it.id == id.0)),
+        Some(Action::MemberChange(_)) => requester(command).is_some(),
+        Some(Action::Running(running)) => Running::try_from(*running).is_ok(),
+        Some(_) | None => true,
+    }
 }

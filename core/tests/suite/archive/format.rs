@@ -72,9 +72,9 @@ fn any_flipped_bit_truncation_or_misplaced_object_is_detected() {
 }
 
 /// Changes a byte, and corrects the checksum.
-fn rewrite(name: &str, bytes: &Bytes, at: usize) -> Bytes {
+fn rewrite(name: &str, bytes: &Bytes, at: usize, value: u8) -> Bytes {
     let mut content = bytes[..bytes.len() - 4].to_vec();
-    content[at] ^= 3;
+    content[at] = value;
     let sum = crc32c::crc32c(&[name.as_bytes(), &content].concat());
     [&content[..], &sum.to_be_bytes()].concat().into()
 }
@@ -86,7 +86,7 @@ fn a_later_version_is_not_mistaken_for_corruption() {
     let catalog = bucket.catalog();
     assert_eq!(catalog.unrecognized(), ["v2/other"]);
     let object = catalog.generations()[0].objects().next().unwrap();
-    let later = rewrite(&object.listed.name, &bucket.objects[&object.listed.name].0, 11);
+    let later = rewrite(&object.listed.name, &bucket.objects[&object.listed.name].0, 11, 2);
     assert_eq!(object.verify(&later).unwrap_err().flaw, Flaw::Unsupported);
 }
 
@@ -95,11 +95,27 @@ fn corruption_before_the_checksum_never_restores_a_wrong_state() {
     let (mut intact, _) = stored();
     let expected = intact.restore(Target::Latest).unwrap().store.full_hash();
     for (name, (bytes, _)) in &intact.objects {
-        for at in 0..bytes.len() - 4 {
+        for (at, value) in (0..bytes.len() - 4).flat_map(|at| [(at, bytes[at] ^ 3), (at, 0)]) {
             let mut bucket = intact.clone();
-            bucket.objects.insert(name.clone(), (rewrite(name, bytes, at), 0));
+            bucket.objects.insert(name.clone(), (rewrite(name, bytes, at, value), 0));
             let hash = bucket.restore(Target::Latest).map(|restored| restored.store.full_hash());
             assert!(hash.is_err() || hash == Ok(expected), "byte {at} of {name}");
+        }
+    }
+}
+
+/// Replaces the protobuf tags of messages, which turns commands into others with invalid fields.
+#[test]
+fn an_entry_that_no_member_proposes_is_a_defect() {
+    let (intact, _) = stored();
+    let expected = intact.clone().restore(Target::Latest).unwrap().mark.hash;
+    let (name, (bytes, _)) = intact.objects.iter().find(|it| it.0.ends_with(".early")).unwrap();
+    for at in 0..bytes.len() - 4 {
+        for tag in (2..=u8::MAX).step_by(8).filter(|_| bytes[at] % 8 == 2) {
+            let mut bucket = intact.clone();
+            bucket.objects.insert(name.clone(), (rewrite(name, bytes, at, tag), 0));
+            let hash = bucket.restore(Target::Latest).map(|restored| restored.mark.hash);
+            assert!(hash.is_err() || hash == Ok(expected), "{tag} at byte {at}");
         }
     }
 }
