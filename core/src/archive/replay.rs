@@ -20,7 +20,7 @@ use crate::entry::Entry;
 use crate::quorum::Configuration;
 use crate::request::{check, requester};
 use crate::store::{Left, Loader, Reader, Store};
-use crate::types::Index;
+use crate::types::{Index, LeaseId};
 use crate::version::Running;
 
 /// The number of changes per step of removing compacted history.
@@ -176,6 +176,10 @@ fn apply(store: &mut Store, (mark, command): &Item) -> Result<(), Flaw> {
 fn is_applicable(command: &Command, store: &Store) -> bool {
     match &command.action {
         Some(Action::LeaseGrant(grant)) => grant.id != 0 && grant.ttl >= 1,
+        Some(Action::LeaseCheckpoint(checkpoint)) => checkpoint.leases.iter().all(|it| {
+            let lease = store.lease(LeaseId(it.id)).filter(|lease| lease.since.0 == it.since);
+            lease.zip(it.remaining).is_none_or(|(lease, left)| (1..=lease.ttl.0).contains(&left))
+        }),
         Some(Action::Configuration(new)) => {
             let ids: BTreeSet<_> = new.members.iter().map(|member| member.id).collect();
             !ids.is_empty() && ids.len() == new.members.len()

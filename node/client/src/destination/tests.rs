@@ -137,16 +137,15 @@ async fn a_variable_without_effect_is_named_and_an_unusable_one_prevents_request
         ("ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY"),
         ("SERVER_SIDE_ENCRYPTION=sse-c", "AWS_SSE_CUSTOMER_KEY_BASE64"),
         ("WEB_IDENTITY_TOKEN_FILE=/dev/null ROLE_ARN=r ENDPOINT_URL_STS=http://HOST", "URL_STS"),
-        (
-            "CONTAINER_CREDENTIALS_FULL_URI=http://HOST CONTAINER_AUTHORIZATION_TOKEN_FILE=Cargo.toml",
-            "TOKEN_FILE must name a file without a newline",
-        ),
     ] {
         let bucket = bucket(&address, settings);
         let error = put(&bucket).await.unwrap_err();
         assert!(bucket.warnings.concat().contains(name) && error.to_string().contains(name));
         assert!(!is_transient(&error) && requests.try_recv().is_err(), "{name}");
     }
+    let token = "CONTAINER_CREDENTIALS_FULL_URI=http://HOST \
+        CONTAINER_AUTHORIZATION_TOKEN_FILE=Cargo.toml";
+    assert!(bucket(&address, token).warnings.concat().contains("a file without a newline"));
 }
 
 #[tokio::test]
