@@ -15,7 +15,7 @@ use crate::stream::Stream;
 
 /// Performs the client side of TLS handshakes.
 pub struct Client {
-    config: Reloaded<ClientConfig>,
+    config: Arc<Reloaded<ClientConfig>>,
 }
 
 impl Client {
@@ -37,7 +37,7 @@ impl Client {
             let reason = format!("\"{host}\" is not a valid TLS server name");
             io::Error::new(io::ErrorKind::InvalidData, reason)
         })?;
-        let connector = TlsConnector::from(self.config.get());
+        let connector = TlsConnector::from(self.config.get().await);
         match connector.connect(name, stream).await {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
             Err(error) => Err(io::Error::new(

@@ -2,7 +2,7 @@
 //!
 //! If a reload fails, the old value stays in use, and every later check retries. The error is
 //! logged once per change. A certificate that is partly written, replaced before its key, or not
-//! yet readable is therefore harmless.
+//! yet readable is therefore harmless. So is a hung disk, which blocks only one background thread.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -12,6 +12,9 @@ use std::time::{Duration, Instant};
 /// The minimum time between checks of the files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long the caller that starts a check waits for it.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// A file's inode, size and modification time.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
@@ -19,41 +22,45 @@ type Stamp = Option<(u64, u64, i64, i64)>;
 pub struct Reloaded<T> {
     files: Vec<PathBuf>,
     load: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
-    state: Mutex<State<T>>,
+    value: Mutex<Arc<T>>,
+    /// Locked during a check.
+    state: Arc<tokio::sync::Mutex<State>>,
 }
 
-struct State<T> {
-    value: Arc<T>,
+struct State {
     stamps: Vec<Stamp>,
     /// Whether the last reload failed.
     has_failed: bool,
     last_check: Instant,
 }
 
-impl<T> Reloaded<T> {
+impl<T: Send + Sync + 'static> Reloaded<T> {
     /// Loads the initial value.
     pub fn new(
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, String> + Send + Sync + 'static,
-    ) -> Result<Self, String> {
+    ) -> Result<Arc<Self>, String> {
         // Before the files are read, so that no change is missed.
         let (stamps, last_check) = (stamps(&files), Instant::now());
-        let state =
-            Mutex::new(State { value: Arc::new(load()?), stamps, has_failed: false, last_check });
-        Ok(Self { files, load: Box::new(load), state })
+        let state = Arc::new(State { stamps, has_failed: false, last_check }.into());
+        let value = Mutex::new(Arc::new(load()?));
+        Ok(Arc::new(Self { files, load: Box::new(load), value, state }))
     }
 
     /// Returns the value, reloading it first if necessary.
-    pub fn get(&self) -> Arc<T> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.last_check.elapsed() >= CHECK_INTERVAL {
+    pub async fn get(self: &Arc<Self>) -> Arc<T> {
+        if let Ok(mut state) = Arc::clone(&self.state).try_lock_owned()
+            && state.last_check.elapsed() >= CHECK_INTERVAL
+        {
             state.last_check = Instant::now();
-            self.reload_if_needed(&mut state);
+            let this = Arc::clone(self);
+            let check = tokio::task::spawn_blocking(move || this.reload_if_needed(&mut state));
+            let _ = tokio::time::timeout(CHECK_TIMEOUT, check).await;
         }
-        Arc::clone(&state.value)
+        Arc::clone(&self.value.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn reload_if_needed(&self, state: &mut State<T>) {
+    fn reload_if_needed(&self, state: &mut State) {
         let before = std::mem::replace(&mut state.stamps, stamps(&self.files));
         let has_changed = before != state.stamps;
         if !has_changed && !state.has_failed {
@@ -63,7 +70,7 @@ impl<T> Reloaded<T> {
         state.has_failed = loaded.is_err();
         match loaded {
             Ok(value) => {
-                state.value = Arc::new(value);
+                *self.value.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
                 tracing::info!("reloaded the TLS certificates");
             }
             Err(error) if has_changed => {
@@ -102,10 +109,27 @@ mod tests {
         let reloaded = Reloaded::new(vec![file.path().to_owned()], load).unwrap();
         std::fs::write(file.path(), "new").unwrap();
         let reload = || {
-            let mut state = reloaded.state.lock().unwrap();
+            let mut state = reloaded.state.blocking_lock();
             reloaded.reload_if_needed(&mut state);
-            *state.value
+            **reloaded.value.lock().unwrap()
         };
         assert_eq!([reload(), reload(), reload()], [0, 2, 2]);
+    }
+
+    #[tokio::test]
+    async fn the_old_value_stays_in_use_while_a_reload_hangs() {
+        let (file, disk) =
+            (tempfile::NamedTempFile::new().unwrap(), Arc::new(tokio::sync::Mutex::new(1)));
+        let (files, shared) = (vec![file.path().to_owned()], Arc::clone(&disk));
+        let new = || Reloaded::new(files, move || Ok(*shared.blocking_lock())).unwrap();
+        let reloaded = tokio::task::spawn_blocking(new).await.unwrap();
+        let mut hung = disk.lock().await;
+        *hung = 2;
+        std::fs::write(file.path(), "new").unwrap();
+        reloaded.state.lock().await.last_check -= CHECK_INTERVAL;
+        assert_eq!([*reloaded.get().await, *reloaded.get().await], [1, 1]);
+        drop(hung);
+        drop(reloaded.state.lock().await);
+        assert_eq!(*reloaded.get().await, 2);
     }
 }

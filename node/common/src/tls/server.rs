@@ -20,7 +20,7 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// Performs the server side of TLS handshakes.
 pub struct Server {
     /// The configuration, and when its first certificate expires.
-    config: Reloaded<(Arc<ServerConfig>, Option<i64>)>,
+    config: Arc<Reloaded<(Arc<ServerConfig>, Option<i64>)>>,
     /// None if addresses are not checked.
     addresses: Option<Addresses>,
 }
@@ -35,13 +35,13 @@ impl Server {
 
     /// Returns the Unix time at which the first of the loaded certificates expires.
     #[doc(hidden)]
-    pub fn expiry(&self) -> Option<i64> {
-        self.config.get().1
+    pub async fn expiry(&self) -> Option<i64> {
+        self.config.get().await.1
     }
 
     /// Performs the TLS handshake, and verifies the client's address if configured.
     pub async fn accept(&self, stream: Stream) -> Result<Stream, String> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.config.get().0));
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.config.get().await.0));
         let stream = acceptor.accept(stream).await.map_err(|error| explain(&error))?;
         let (socket, session) = stream.get_ref();
         if let Some(addresses) = &self.addresses

@@ -161,9 +161,11 @@ pub fn remove_urls(members: &mut [etcdserverpb::Member]) {
 /// Follows the certificates of the client and the peer port, which can be replaced at any time.
 pub async fn follow_certificates(member: Arc<Member>, ports: [Option<SharedServer>; 2]) {
     while ports.iter().any(Option::is_some) {
-        let ports = ports.clone();
-        let read = tokio::task::spawn_blocking(|| ports.map(|port| port?.expiry())).await;
-        member.view.state.lock().expiries = read.unwrap_or_default();
+        for (index, port) in ports.iter().enumerate() {
+            let Some(port) = port else { continue };
+            let expiry = port.expiry().await;
+            member.view.state.lock().expiries[index] = expiry;
+        }
         sleep(CERTIFICATE_INTERVAL).await;
     }
 }
