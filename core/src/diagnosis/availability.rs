@@ -57,6 +57,13 @@ pub(super) fn assess(evidence: &Evidence<'_>, problems: &[Problem]) -> (Writes, 
         if let Some(alarm) = evidence.alarms().first() {
             return unavailable(&format!("the {} alarm is active", alarm_name(alarm.alarm)));
         }
+        let waits_for_log = |id: NodeId| {
+            problems.iter().any(|it| it.kind == Kind::BlockedLog && it.subject.members() == [id])
+                && evidence.current[&id].logs_writes
+        };
+        if able.clone().filter(|id| evidence.is_alive(*id)).all(waits_for_log) {
+            return unavailable("every response waits for a blocked request log");
+        }
         let tolerance =
             tolerance(evidence, &Vec::from_iter(able.filter(|id| evidence.is_alive(*id))));
         let plural = if tolerance == 1 { "" } else { "s" };

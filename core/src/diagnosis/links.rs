@@ -54,15 +54,20 @@ pub(super) fn round_trip(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> Optio
 /// Adds what the members' own problems do not explain.
 pub(super) fn add_problems(evidence: &Evidence<'_>, problems: &mut Vec<Problem>) {
     let main = main_group(evidence);
+    // These members accept no new peer. That includes a hung disk, because a handshake is persisted.
+    let causes = [Kind::Stalled, Kind::NotServing, Kind::HungDisk];
+    let causes = problems.iter().filter(|problem| causes.contains(&problem.kind));
+    let explained = Vec::from_iter(causes.flat_map(|problem| problem.subject.members()));
     for id in evidence.ids().filter(|id| !main.contains(id)) {
-        let is_cause = |it: &Problem| matches!(it.kind, Kind::Stalled | Kind::NotServing);
-        if !problems.iter().any(|it| it.subject == Subject::Member(id) && is_cause(it)) {
+        if !explained.contains(&id) {
             problems.extend(unreachable(evidence, id));
         }
     }
     for LinkRow { ends: [a, b], state, .. } in rows(evidence) {
         let found = match state {
-            LinkState::Down if main.contains(&a) && main.contains(&b) => {
+            LinkState::Down
+                if [a, b].iter().all(|id| main.contains(id) && !explained.contains(id)) =>
+            {
                 Some((Kind::Partition, partition(evidence, a, b)))
             }
             LinkState::Slow => slowness(evidence, a, b).map(|text| (Kind::SlowLink, text)),
@@ -108,11 +113,11 @@ fn unreachable(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
         format!("last contact {} ago", Micros::from_millis(millis))
     });
     let rest = if evidence.current.contains_key(&id) {
-        ", although it is running; check the network, its peer URLs and its peer certificates"
+        ", although it is running; check the network, its peer URLs and certificates, and its disk"
             .into()
     } else {
         format!(
-            " ({contact}); start it if it is not running, or else check its log output and the network"
+            " ({contact}); start it if it is not running, or else check its log output, its disk and the network"
         )
     };
     let text =

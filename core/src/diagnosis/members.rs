@@ -94,8 +94,9 @@ pub(super) fn problems(evidence: &Evidence<'_>) -> Vec<Problem> {
     for id in evidence.ids() {
         let mut findings = Vec::from_iter(evidence.stalled.get(&id).map(|age| stalled(*age)));
         if let Some(own) = evidence.current.get(&id) {
-            findings
-                .extend([disk(own), space(own), activity(own), backup(own)].into_iter().flatten());
+            findings.extend(
+                [disk(own), space(own), activity(own), log(own), backup(own)].into_iter().flatten(),
+            );
             findings.extend(certificate("client", own.client_certificate_seconds));
             findings.extend(certificate("peer", own.peer_certificate_seconds));
         }
@@ -122,6 +123,12 @@ fn disk(own: &Observation) -> Option<Finding> {
     };
     if own.exceeds(own.write_wait_ms, HUNG_WRITE) {
         return Some(hung("has a hung disk: a write has been running", own.write_wait_ms));
+    } else if let Some(millis) = own.fsync_us.map(|it| it / 1000)
+        && own.is_fsync_recent
+        && own.write_wait_ms > 0
+        && own.exceeds(millis, HUNG_WRITE)
+    {
+        return Some(hung("has a disk that keeps hanging: its last write ran", millis));
     } else if own.exceeds(own.apply_wait_ms, HUNG_APPLY) && own.snapshot.is_none() {
         return Some(hung("may have a hung data disk: it has applied nothing", own.apply_wait_ms));
     }
@@ -146,7 +153,7 @@ fn space(own: &Observation) -> Option<Finding> {
     let text = format!(
         "uses {percent}% of its quota; delete keys and compact, or raise --quota-backend-bytes"
     );
-    (percent > QUOTA_PERCENT && own.alarms.is_empty()).then_some((Kind::Quota, text))
+    (percent > QUOTA_PERCENT).then_some((Kind::Quota, text))
 }
 
 fn activity(own: &Observation) -> Option<Finding> {
@@ -157,6 +164,15 @@ fn activity(own: &Observation) -> Option<Finding> {
     let errors = list(own.errors.iter().map(|error| format!("\"{}\"", printable(error))));
     let text = format!("reports {errors}; see its log output");
     (!errors.is_empty()).then_some((Kind::NotServing, text))
+}
+
+fn log(own: &Observation) -> Option<Finding> {
+    let effect = if own.logs_writes { "its clients' writes wait" } else { "it may drop lines" };
+    let text = format!(
+        "has a log output that has been blocked for {}, so {effect}; check the reader or the disk of that output",
+        Micros::from_millis(own.log_wait_ms)
+    );
+    own.exceeds(own.log_wait_ms, HUNG_WRITE).then_some((Kind::BlockedLog, text))
 }
 
 fn backup(own: &Observation) -> Option<Finding> {
@@ -189,17 +205,18 @@ fn alarms(evidence: &Evidence<'_>) -> impl Iterator<Item = Problem> {
         raised.entry(alarm.alarm).or_default().push(NodeId(alarm.member_id));
     }
     raised.into_iter().map(|(alarm, mut ids)| {
-        let remedy = if alarm == i32::from(AlarmType::Nospace) {
-            "free disk space or delete keys, compact and defragment"
-        } else {
+        // Any member that receives a write can raise NOSPACE, so it names no culprit.
+        ids.retain(|id| id.0 != 0 && alarm != i32::from(AlarmType::Nospace));
+        let remedy = if alarm != i32::from(AlarmType::Nospace) {
             "compare `ctl endpoint hashkv --cluster`, and replace the member that differs"
+        } else if evidence.current.values().any(|it| it.is_below_reserve) {
+            "free space on the full disks"
+        } else {
+            "unless space was freed, delete keys, compact and defragment, or raise --quota-backend-bytes"
         };
-        ids.retain(|id| id.0 != 0);
-        let names = if ids.is_empty() { "the cluster".into() } else { evidence.names(&ids) };
+        let of = if ids.is_empty() { String::new() } else { format!(" for {}", evidence.names(&ids)) };
         let name = alarm_name(alarm);
-        let text = format!(
-            "The {name} alarm is active for {names}; {remedy}, then run `ctl alarm disarm`."
-        );
+        let text = format!("The {name} alarm is active{of}; {remedy}, then run `ctl alarm disarm`.");
         Problem { kind: Kind::Alarm, subject: Subject::Cluster, text }
     })
 }

@@ -73,6 +73,18 @@ fn sentences() {
         it.cut(&[(1, 3), (2, 3)]);
         it.0[1].write_wait_ms = 4000;
     });
+    case("a hung disk explains a lost link", 3, &[1], |it| {
+        it.cut(&[(2, 3)]);
+        it.0[1].write_wait_ms = 4000;
+    });
+    case("the next of several very slow fsyncs", 3, &[1], |it| {
+        (it.0[1].write_wait_ms, it.0[1].fsync_us, it.0[1].is_fsync_recent) =
+            (10, Some(8_000_000), true);
+    });
+    case("a blocked log output", 1, &[1], |it| it.0[0].log_wait_ms = 4000);
+    case("a blocked request log", 1, &[1], |it| {
+        (it.0[0].log_wait_ms, it.0[0].logs_writes) = (4000, true)
+    });
     case("a hung consensus thread", 3, &[2], |it| it.0[1].age_ms = 5000);
     case("a snapshot explains lag and a busy link", 3, &[1], |it| {
         it.0[2].snapshot = Some("receiving a snapshot".into());

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
-use super::{hint, member};
+use super::{hint, member, status};
 use crate::output::Format;
 
 const CLUSTER: Flag = Flag::switch("cluster", "query all cluster members instead of --endpoints");
@@ -169,14 +169,23 @@ pub async fn endpoints(flags: &Flags, settings: &Settings) -> Result<Vec<String>
     if !flags.bool("cluster") {
         return Ok(settings.endpoints.clone());
     }
-    let response = member::latest_members(settings).await.map_err(|failure| {
+    // A member that has restarted without a quorum holds `MemberList`, but serves its view.
+    let from_views = async {
+        tokio::time::sleep(settings.command_timeout / 3).await;
+        status::known_members(settings).await
+    };
+    let members = tokio::select! {
+        response = member::latest_members(settings) => response.map(|it| it.members),
+        Some(members) = from_views => Ok(members),
+    };
+    let members = members.map_err(|failure| {
         let reason = failure.text;
         Failure::new(
             Exit::Error,
             format!("failed to fetch endpoints from etcd cluster member list: {reason}"),
         )
     })?;
-    Ok(response.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
+    Ok(members.into_iter().flat_map(|member| member.client_ur_ls).collect())
 }
 
 async fn hash_of(

@@ -46,6 +46,11 @@ pub(crate) fn dropped_lines() -> u64 {
     all().map(Sink::dropped).sum()
 }
 
+/// Returns the longest time for which an output has been writing one line.
+pub fn write_wait() -> Duration {
+    all().filter_map(Sink::write_wait).max().unwrap_or_default()
+}
+
 /// Whether every output has space for more lines of `--log-requests`.
 pub fn admits_requests() -> bool {
     all().all(Sink::admits_requests)

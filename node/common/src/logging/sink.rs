@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_core::limits::{LineKind, LogBuffer};
 use tokio::sync::{Notify, oneshot};
@@ -29,6 +29,7 @@ struct Shared {
 
 struct State {
     buffer: LogBuffer,
+    writing_since: Option<Instant>,
     /// The tasks that wait for a line, ordered by its number.
     waiting: VecDeque<(u64, oneshot::Sender<()>)>,
 }
@@ -42,7 +43,11 @@ impl Sink {
         name: String,
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,
     ) -> io::Result<Self> {
-        let state = State { buffer: LogBuffer::new(BUFFER_BYTES), waiting: VecDeque::new() };
+        let state = State {
+            buffer: LogBuffer::new(BUFFER_BYTES),
+            writing_since: None,
+            waiting: VecDeque::new(),
+        };
         let (state, pushed, has_space) = (Mutex::new(state), Condvar::new(), Notify::new());
         let sink = Self(Arc::new(Shared { state, pushed, has_space }));
         let writer = sink.clone();
@@ -61,6 +66,10 @@ impl Sink {
         self.lock().buffer.dropped()
     }
 
+    pub fn write_wait(&self) -> Option<Duration> {
+        self.lock().writing_since.map(|since| since.elapsed())
+    }
+
     pub fn admits_requests(&self) -> bool {
         self.lock().buffer.admits_requests()
     }
@@ -77,7 +86,7 @@ impl Sink {
     pub async fn written(&self) {
         let (sender, receiver) = oneshot::channel();
         {
-            let State { buffer, waiting } = &mut *self.lock();
+            let State { buffer, waiting, .. } = &mut *self.lock();
             if buffer.is_finished(buffer.last()) {
                 return;
             }
@@ -112,6 +121,7 @@ impl Sink {
         loop {
             let was_full = !state.buffer.admits_requests();
             if let Some(line) = state.buffer.pop() {
+                state.writing_since = Some(Instant::now());
                 if was_full && state.buffer.admits_requests() {
                     drop(state);
                     self.0.has_space.notify_waiters();
@@ -123,7 +133,8 @@ impl Sink {
     }
 
     fn finish(&self, is_written: bool) -> Option<u64> {
-        let State { buffer, waiting } = &mut *self.lock();
+        let State { buffer, waiting, writing_since } = &mut *self.lock();
+        *writing_since = None;
         let dropped = buffer.finish(is_written);
         waiting.drain(..waiting.partition_point(|(line, _)| buffer.is_finished(*line)));
         dropped

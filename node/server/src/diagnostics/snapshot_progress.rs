@@ -89,6 +89,11 @@ impl SnapshotProgress {
         self.lock().as_ref().map(Incoming::describe)
     }
 
+    /// Like [`Self::describe`], but without the sender's ID.
+    pub fn describe_briefly(&self) -> Option<String> {
+        self.lock().as_ref().map(|incoming| incoming.describe_from(""))
+    }
+
     /// Exports the metrics of the snapshot in progress.
     pub fn export(&self, page: &mut Page) {
         let incoming = self.lock();
@@ -119,10 +124,11 @@ impl Incoming {
     }
 
     fn describe(&self) -> String {
-        let (from, progress) = (&self.from, self.download.describe(self.age()));
-        if self.is_installing {
-            return format!("installing a snapshot from member {from}: {progress}");
-        }
-        format!("receiving a snapshot from member {from}: {progress}")
+        self.describe_from(&format!(" from member {}", self.from))
+    }
+
+    fn describe_from(&self, source: &str) -> String {
+        let action = if self.is_installing { "installing" } else { "receiving" };
+        format!("{action} a snapshot{source}: {}", self.download.describe(self.age()))
     }
 }

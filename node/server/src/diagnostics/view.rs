@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_common::tls::server::SharedServer;
-use quorate_common::{clock, version};
+use quorate_common::{clock, logging, version};
 use quorate_core::api::diagnosispb::{Backup, Observation, View};
 use quorate_core::api::etcdserverpb::{self, AlarmMember};
 use quorate_core::diagnosis::{Observations, Observer};
@@ -18,6 +18,7 @@ use quorate_core::wal::Identity;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+use super::requests::LogRequests;
 use super::waiting::NEEDS_STORE;
 use crate::member::Member;
 
@@ -112,7 +113,7 @@ impl ClusterView {
         self.is_requested.store(false, Ordering::Relaxed);
         let fsync = Duration::from_nanos(self.last_fsync.load(Ordering::Relaxed));
         let ([data, wal], in_use) = member.space.usage();
-        let (snapshot, store) = (member.snapshot_progress.describe(), member.try_store());
+        let (snapshot, store) = (member.snapshot_progress.describe_briefly(), member.try_store());
         let mut state = self.state.lock();
         if let Some(store) = store {
             let is_listed = store.members().iter().any(|it| it.id == self.identity.member.0);
@@ -129,6 +130,8 @@ impl ClusterView {
             used_bytes: Some(in_use),
             quota_bytes: member.space.quota().try_into().ok(),
             snapshot,
+            log_wait_ms: logging::outputs::write_wait().as_millis() as u64,
+            logs_writes: !matches!(member.log_requests, LogRequests::None),
             alarms: state.alarms.clone(),
             backup: state.backup,
             client_certificate_seconds: client,

@@ -15,6 +15,7 @@ use quorate_client::failure::{Exit, Failure};
 use quorate_common::diagnosis::{TITLES, cells, to_json};
 use quorate_common::to_stderr;
 use quorate_core::api::diagnosispb::View;
+use quorate_core::api::etcdserverpb::Member;
 use quorate_core::diagnosis::{Diagnosis, Writes, diagnose};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, timeout_at};
@@ -50,15 +51,22 @@ pub async fn status(
             return Err(Failure::new(Exit::Feature, "status supports -w simple, table and json"));
         }
     };
-    let sources = Sources::collect(settings).await?;
+    let sources = Sources::collect(settings, MAX_ADVERTISED_URLS).await?;
     let diagnosis = diagnose(&sources.views()?);
     printer.line(&render(&diagnosis))?;
-    sources.warn(diagnosis.writes);
+    sources.warn(&diagnosis);
     match diagnosis.writes {
         Writes::Available { .. } if diagnosis.problems.is_empty() => Ok(()),
         Writes::Available { .. } => Err(Failure::silent(Exit::Program(DEGRADED))),
         Writes::Unavailable | Writes::Unknown => Err(Failure::silent(Exit::Program(UNAVAILABLE))),
     }
+}
+
+/// Returns the members with client URLs that the endpoints know, even before they are ready.
+pub async fn known_members(settings: &Settings) -> Option<Vec<Member>> {
+    let views = Sources::collect(settings, 0).await.ok()?.views().ok()?;
+    let mut lists = views.into_iter().map(|view| view.members);
+    lists.find(|members| members.iter().any(|member| !member.client_ur_ls.is_empty()))
 }
 
 /// The queried members, by address.
@@ -74,7 +82,7 @@ struct Source {
 }
 
 impl Sources {
-    async fn collect(settings: &Settings) -> Result<Self, Failure> {
+    async fn collect(settings: &Settings, max_advertised: usize) -> Result<Self, Failure> {
         let login = match &settings.login {
             Some(login) if login.ask_password()? => Some(login),
             Some(_) | None => None,
@@ -99,7 +107,7 @@ impl Sources {
             let members =
                 if source.advertiser.is_none() { view.members.clone() } else { Vec::new() };
             let urls = members.iter().flat_map(|it| it.client_ur_ls.iter().map(|url| (it.id, url)));
-            for (id, url) in urls.take(MAX_ADVERTISED_URLS) {
+            for (id, url) in urls.take(max_advertised) {
                 // An unusable URL only leaves that member without a view.
                 let _ = sources.start(url, (Some(id), None), settings, &sender);
             }
@@ -153,11 +161,16 @@ impl Sources {
         Ok(ours.map(|(.., view)| view.clone()).collect())
     }
 
-    fn warn(&self, writes: Writes) {
+    fn warn(&self, diagnosis: &Diagnosis) {
+        let writes = diagnosis.writes;
+        let is_listed = |view: &View| diagnosis.members.iter().any(|it| it.id.0 == view.member_id);
         for (address, source) in &self.0 {
             let reason = match &source.result {
                 Some(Err(reason)) => reason,
                 None if source.view.is_none() => "no response in time",
+                _ if !source.view.iter().all(is_listed) => {
+                    "it is not a member now; it may have been removed"
+                }
                 Some(Ok(())) | None => continue,
             };
             if source.advertiser.is_none() || writes == Writes::Unknown {

@@ -2,9 +2,11 @@
 //!
 //! Authentication and older releases can wait for a quorum, so each partial view is reported at once.
 
+use std::error::Error;
+
 use quorate_client::connector::{Connector, DialTarget, LastTlsError};
 use quorate_client::credentials::{Login, Token};
-use quorate_client::status::error_text;
+use quorate_common::causes::innermost;
 use quorate_common::diagnosis::VIEW_PATH;
 use quorate_common::grpc::codec::Codec;
 use quorate_common::grpc::stubs::etcdserverpb::cluster_client::ClusterClient;
@@ -40,10 +42,22 @@ impl Query {
         let tls_error = LastTlsError::default();
         let connector = Connector::new(self.target.clone(), tls_error.clone());
         let result = match connector.channel(&self.endpoint, None).await {
-            Ok(channel) => self.query(&channel).await.map_err(|status| error_text(&status)),
+            Ok(channel) => self.query(&channel).await.map_err(|status| self.describe(&status)),
             Err(reason) => Err(reason),
         };
-        self.report(Event::Done(result.map_err(|reason| tls_error.take().unwrap_or(reason))));
+        let prefix = format!("{}: ", self.target);
+        let tls_error = tls_error.take().map(|it| it.trim_start_matches(&prefix).to_owned());
+        self.report(Event::Done(result.map_err(|reason| tls_error.unwrap_or(reason))));
+    }
+
+    fn describe(&self, status: &Status) -> String {
+        match status.source() {
+            Some(cause) if self.target.tls.is_none() => {
+                format!("{}; if the port uses TLS, pass --cacert", innermost(cause))
+            }
+            Some(cause) => innermost(cause).to_string(),
+            None => status.message().to_owned(),
+        }
     }
 
     async fn query(&self, channel: &Channel) -> Result<(), Status> {
@@ -70,9 +84,12 @@ impl Query {
                 self.report(Event::View(view.clone()));
                 let request = MemberListRequest { linearizable: false };
                 let list = ClusterClient::new(channel).member_list(request).await?;
-                let mut members = list.into_inner().members;
-                // A gRPC proxy lists itself instead.
-                members.retain(|member| member.id != 0);
+                let members = list.into_inner().members;
+                if members.iter().all(|member| member.id == 0) {
+                    return Err(Status::unimplemented(
+                        "this is a gRPC proxy; use a member's client URL",
+                    ));
+                }
                 View { members, ..view }
             }
             Err(status) => return Err(status),
