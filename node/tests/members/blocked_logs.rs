@@ -70,6 +70,7 @@ async fn a_member_with_full_pipes_serves_and_stops_with_a_request_waiting() {
     let put = tokio::spawn(async move { writer.put("k", "v").await });
     wait("the put", || logged("KV/Put"));
     reader.get("k").await.unwrap();
+    crate::ctl_status::wait_for_status(&member, 9, "has a log output that has been blocked");
     member.signal("TERM");
     assert!(member.wait_for_exit().success() && logged("stopping after SIGTERM").is_some());
     put.await.unwrap().unwrap_err();

@@ -180,6 +180,7 @@ fn etcd_shows_what_its_api_offers() {
     members.iter_mut().for_each(Server::start);
     let text = wait_for_status(&members[0], 0, "tolerates 1");
     assert_eq!([text.matches("etcd API 3.").count(), text.matches("follower").count()], [3, 2]);
+    assert!(text.contains("do not report disk or link problems"), "{text}");
     members[2].kill();
     wait_for_status(&members[0], 8, "The state of m2 is unknown");
     members[0].post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#);

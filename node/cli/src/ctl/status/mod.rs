@@ -178,6 +178,10 @@ impl Sources {
             }
         }
         let mut views = self.0.values().filter_map(|source| source.view.as_ref());
+        let mut observations = views.clone().flat_map(|view| &view.observations);
+        if observations.any(|it| it.election_timeout_ms == 0 && it.errors.is_empty()) {
+            to_stderr!("Warning: etcd and older releases do not report disk or link problems");
+        }
         if writes == Writes::Unknown && views.any(|view| view.omits_urls) {
             to_stderr!("Warning: authentication hides the members' URLs; list all in --endpoints");
         }
