@@ -39,6 +39,8 @@ fn one_member_reports_a_healthy_a_degraded_and_a_lost_cluster() {
     wait_for_status(&members[0], 9, "unknown: no member has responded");
     members[0].start();
     wait_for_status(&members[0], 9, "m2 is unreachable from m0 (no contact so far)");
+    let is_named = |line: &str| line.contains("WARN") && line.contains(r#"name="m2""#);
+    wait("a warning", || members[0].log().lines().any(is_named).then_some(()));
     members[1..].iter_mut().for_each(Server::start);
     let text = wait_for_status(&members[0], 0, "QUOTA USED");
     assert!(text.starts_with("The cluster serves writes, and tolerates 1 more failure.\n"));
@@ -83,7 +85,7 @@ async fn a_follower_with_a_hung_disk_closes_its_streams_and_recovers() {
     strace.extend(paths.iter().map(String::as_str));
     crate::bad_disks::start_in(&mut members[2], &strace);
     let (healthy, follower) = (&members[0], &members[2]);
-    follower.wait_ready();
+    wait("the restart", || follower.try_get("/readyz").ok().filter(|(code, _)| *code == 200));
     let mut required = watch::Stream::open_with(&follower.client_url, true).await.unwrap();
     let mut patient = watch::Stream::open(&follower.client_url).await;
     required.watch(watch::one("key")).await;

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
-use quorate_core::api::{Header, Unavailable};
+use quorate_core::api::{Header, Unavailable, etcdserverpb};
 use quorate_core::limits::Load;
 use quorate_core::member::{Config, INBOX_BYTES, Inbox as PeerMessageBudget, Input, Urgency};
 use quorate_core::raft::Envelope;
@@ -148,7 +148,8 @@ pub struct MemberParts {
     pub directory: Arc<DirectoryIdentity>,
     pub waiters: Waiters,
     pub status: MemberStatus,
-    pub view: ClusterView,
+    /// The members that startup has found. A new member's store does not list them yet.
+    pub members: Vec<etcdserverpb::Member>,
     pub auth: Authenticator,
     pub space: Space,
     pub store: Store,
@@ -159,13 +160,13 @@ pub struct MemberParts {
 impl Member {
     /// Creates a member without starting its threads.
     pub fn new(config: &Config, flags: &config::Config, parts: MemberParts) -> Self {
-        let MemberParts { directory, waiters, status, view, auth, space, store, lacks_store } =
+        let MemberParts { directory, waiters, status, members, auth, space, store, lacks_store } =
             parts;
         auth.update_enabled(&store);
         let is_learner = AtomicBool::new(store.is_learner(config.id));
         Self {
             identity: directory.identity,
-            view,
+            view: ClusterView::new(directory.identity, members.clone()),
             is_disk_hung: watch::Sender::new(false),
             directory,
             inbox: Inbox::new(INBOX_LIMIT),
@@ -174,7 +175,7 @@ impl Member {
             status,
             watchers: Arc::new(Watchers::new()),
             releases: KnownReleases::new(config.id),
-            names: MemberNames::new(&store),
+            names: MemberNames::new(&members),
             auth,
             space,
             peer_disks: PeerReports::default(),
@@ -342,7 +343,7 @@ impl Member {
     /// Handles a membership change in `store`.
     pub fn on_members_changed(&self, store: &Store) {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
-        self.names.update(store);
+        self.names.update(store.members());
         self.members_changed.notify_one();
         self.releases.forget_removed(store);
         if store.has_removed(self.identity.member) {

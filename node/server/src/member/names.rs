@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use quorate_core::store::Store;
+use quorate_core::api::etcdserverpb::Member;
 use quorate_core::types::NodeId;
 
 /// The names of current members, and of those removed since startup.
@@ -12,14 +12,14 @@ use quorate_core::types::NodeId;
 pub struct MemberNames(Mutex<BTreeMap<NodeId, String>>);
 
 impl MemberNames {
-    pub fn new(store: &Store) -> Self {
+    pub fn new(members: &[Member]) -> Self {
         let names = Self::default();
-        names.update(store);
+        names.update(members);
         names
     }
 
-    pub fn update(&self, store: &Store) {
-        let named = store.members().iter().filter(|member| !member.name.is_empty());
+    pub fn update(&self, members: &[Member]) {
+        let named = members.iter().filter(|member| !member.name.is_empty());
         self.0.lock().extend(named.map(|member| (NodeId(member.id), member.name.clone())));
     }
 

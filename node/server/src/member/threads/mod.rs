@@ -55,7 +55,6 @@ use crate::backend::{History, RECENT, SMALL_CACHE, Storage};
 use crate::config::Config;
 use crate::datadir::identity::DirectoryIdentity;
 use crate::diagnostics::status::MemberStatus;
-use crate::diagnostics::view::ClusterView;
 use crate::disk::Disk;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::link::Peers;
@@ -114,9 +113,8 @@ impl Threads {
         let directories = Directories { data: snap.clone(), wal: disk.directory().to_owned() };
         let (stops, tables) = (config.space.stops_for_defragmentation, storage.tables());
         let space = Space::new(identity.member, quota, stops, tables, &store, directories);
-        let view = ClusterView::new(identity, members);
         let parts =
-            MemberParts { directory, waiters, status, view, auth, space, store, lacks_store };
+            MemberParts { directory, waiters, status, members, auth, space, store, lacks_store };
         let member = Arc::new(Member::new(&settings, config, parts));
         member.inbox.push_all(member.waiters.catch_up().into_iter().collect());
         member.inbox.push(Input::Runs(identity.member, Some(version::RELEASE)));
