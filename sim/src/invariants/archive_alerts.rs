@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::archive::coordinator::{Event, Job, Slot, Task};
-use quorate_core::archive::{Lane, Notice, Request};
+use quorate_core::archive::{GenerationId, Lane, Notice, Request};
 
 use super::archiving::POLL_INTERVAL;
 use crate::base::time::{Micros, Span};
@@ -37,6 +37,8 @@ struct Member {
     last_complete: Option<String>,
     /// A generation that was missing at a startup, and that the operator has not given up.
     missing: Option<String>,
+    /// The generation of its latest alert.
+    alerted: Option<GenerationId>,
 }
 
 #[derive(Debug, Default)]
@@ -113,16 +115,13 @@ impl Member {
             Event::Accepted(id) if cluster.hosts[member].data.has_backup_marker => {
                 return Err(format!("gives up generation {id} without the operator"));
             }
-            Event::Returned(id)
-                if self.missing.as_ref().is_some_and(|missing| *missing != id.to_string())
-                    && !self.has_outdated_files =>
-            {
-                return Err(format!("ends its alert for {id}, but misses another generation"));
+            Event::Returned(id) if self.alerted != Some(id) && !self.has_outdated_files => {
+                return Err(format!("ends its alert because of {id}, which was not missing"));
             }
             Event::StateIgnored => return Err("rejects its intact state file".to_owned()),
             Event::Delayed(_) => process.is_delayed = true,
             Event::Resumed => process.is_delayed = false,
-            Event::Missing(id) => self.missing = Some(id.to_string()),
+            Event::Missing(id) => (self.missing, self.alerted) = (Some(id.to_string()), Some(id)),
             Event::Returned(_) | Event::Accepted(_) => {
                 (self.missing, self.last_complete) = (None, None);
             }
