@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::common::{Server, quorate, run_to_exit};
+use crate::common::{Server, quorate, run_to_exit, wait};
 
 /// The sample file from etcd's documentation, with typical values.
 const SAMPLE: &str = "\
@@ -284,6 +284,7 @@ fn log_files_are_rotated_internally_or_externally() {
     server = server.with("--enable-log-rotation");
     server = server.with("--log-rotation-config-json={\"maxsize\": 1}");
     server.run();
+    wait("the file", || fs::read_to_string(&file).ok()?.contains("ready to serve").then_some(()));
     assert!(fs::metadata(&file).unwrap().len() < 1 << 20);
     let names = fs::read_dir(server.data.parent().unwrap()).unwrap();
     let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());

@@ -60,6 +60,7 @@ impl ProxyProcess {
 
     /// Returns the proxy's log output.
     pub fn log(&self) -> String {
+        super::log_threads::settle(&self.process);
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
