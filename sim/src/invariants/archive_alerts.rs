@@ -90,6 +90,10 @@ impl Member {
             ArchiveEvent::Effect(Task::Request(Request::Put(upload), _), at) => {
                 process.uploads.insert(upload.name(), at);
             }
+            // Its own removal is no loss. `archiving.rs` checks that a successor replaces it.
+            ArchiveEvent::Effect(Task::Request(Request::Delete(name), _), _) => {
+                self.last_complete.take_if(|id| id == generation_of(name));
+            }
             ArchiveEvent::Logged(event) => self.check_event(cluster, member, event)?,
             ArchiveEvent::Polled => self.check_status(cluster, member)?,
             ArchiveEvent::Applied(_) | ArchiveEvent::Effect(..) | ArchiveEvent::Acknowledged(_) => {

@@ -24,6 +24,7 @@
 //! ```
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
+mod archive;
 mod compat;
 mod determinism;
 mod diagnosis;

@@ -93,6 +93,12 @@ impl Presence {
     }
 
     fn on_missing(&mut self, id: GenerationId, cx: &mut Context, now: Now) {
+        // Retention may have replaced it with a generation whose base arrived after a crash.
+        let recorded = cx.archiver.record.generations().iter();
+        let mut complete = recorded.filter(|it| it.completed.is_some()).map(|it| it.id);
+        if !self.is_missing && !complete.clone().any(|it| it == id) {
+            return expect(complete.rfind(|it| !cx.is_writing(*it)), cx);
+        }
         if !replace(&mut self.is_missing, true) || now.monotonic >= self.next_warning {
             self.next_warning = now.monotonic + 10 * cx.minute();
             cx.events.push_back(Event::Missing(id));
