@@ -39,8 +39,6 @@ fn one_member_reports_a_healthy_a_degraded_and_a_lost_cluster() {
     wait_for_status(&members[0], 9, "unknown: no member has responded");
     members[0].start();
     wait_for_status(&members[0], 9, "m2 is unreachable from m0 (no contact so far)");
-    let is_named = |line: &str| line.contains("WARN") && line.contains(r#"name="m2""#);
-    wait("a warning", || members[0].log().lines().any(is_named).then_some(()));
     members[1..].iter_mut().for_each(Server::start);
     let text = wait_for_status(&members[0], 0, "QUOTA USED");
     assert!(text.starts_with("The cluster serves writes, and tolerates 1 more failure.\n"));

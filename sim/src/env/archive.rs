@@ -6,6 +6,7 @@
 //! It contains only what the member found at startup and has written since. A member that relies on
 //! a row too early, or on a row of a replaced store, does not find it and fails.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -15,7 +16,6 @@ use bytes::Bytes;
 use quorate_core::store::{
     Archive, Batch, Recent, Revision, SnapshotFile, SpillFile, Store, Values, pair_at, pair_key,
 };
-use quorate_testkit::store::backend::MemorySpill;
 
 use crate::env::backend::DurableStore;
 
@@ -32,6 +32,31 @@ pub struct History {
     /// The records that were ever corrupted, each with the number of corrupted reads that remain.
     corrupted: Mutex<Vec<(Revision, u32)>>,
     pub(crate) spilled: MemorySpill,
+}
+
+/// The spill file. The playground cannot link the testkit, which has a similar one.
+#[derive(Debug, Default)]
+pub(crate) struct MemorySpill(Mutex<BTreeMap<Revision, Bytes>>);
+
+impl MemorySpill {
+    pub fn records(&self) -> MutexGuard<'_, BTreeMap<Revision, Bytes>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SpillFile for MemorySpill {
+    fn write(&self, at: Revision, record: &[u8]) {
+        let before = self.records().insert(at, Bytes::copy_from_slice(record));
+        assert!(before.is_none(), "{at} is spilled twice");
+    }
+
+    fn read(&self, at: Revision) -> Option<Bytes> {
+        self.records().get(&at).cloned()
+    }
+
+    fn remove(&self, at: Revision) {
+        assert!(self.records().remove(&at).is_some(), "{at} was not spilled");
+    }
 }
 
 /// An injected error that stops a member.
