@@ -6,8 +6,9 @@
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The first port, and the number of ports.
-const PORTS: (u16, u16) = (10_000, 20_000);
+/// The first port, and the number of ports. The fixed ports of released data directories, the proxies
+/// and the scripts are higher. Those look free until their servers start.
+const PORTS: (u16, u16) = (10_000, 13_000);
 
 /// How many were tried in this process.
 static TRIED: AtomicU32 = AtomicU32::new(0);
