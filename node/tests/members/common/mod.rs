@@ -56,6 +56,8 @@ pub struct Server {
     program: String,
     flags: Vec<String>,
     log: PathBuf,
+    /// The length of the log when the latest process started.
+    log_start: usize,
     /// Overrides the limit of open files.
     file_limit: Option<u32>,
     process: Option<Child>,
@@ -124,6 +126,7 @@ impl Server {
             program: env!("CARGO_BIN_EXE_quorate").to_owned(),
             flags: flags.to_vec(),
             log,
+            log_start: 0,
             file_limit: None,
             process: None,
             _directory: directory,
@@ -198,6 +201,7 @@ impl Server {
     pub fn start_with(&mut self, command: &mut Command) {
         assert!(self.process.is_none(), "already running");
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log).unwrap();
+        self.log_start = log.metadata().unwrap().len().try_into().unwrap();
         self.process = Some(command.stderr(log).stdout(Stdio::null()).spawn().unwrap());
     }
 
@@ -217,10 +221,10 @@ impl Server {
         command
     }
 
-    /// Waits until the member logs that it is ready.
+    /// Waits until the member's latest process logs that it is ready.
     pub fn wait_ready(&self) {
-        let lines = || self.log().matches("ready to serve client requests").count();
-        wait("the server to be ready", || (lines() > 0).then_some(()));
+        let line = || self.log().get(self.log_start..)?.find("ready to serve client requests");
+        wait("the server to be ready", line);
     }
 
     /// Starts the member with an empty log, and waits until it is ready.
