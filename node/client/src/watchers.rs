@@ -167,8 +167,6 @@ impl Watchers {
             Ok(responses) => {
                 self.stream = Some(Stream { requests, responses: responses.into_inner() });
             }
-            // There is no leader at the moment: the next endpoint is tried.
-            Err(status) if is_leaderless(&status) => self.stream_ended(None).await,
             Err(status) => self.stream_ended(Some(status)).await,
         }
     }
@@ -193,11 +191,14 @@ impl Watchers {
     }
 
     /// Handles a closed stream. A permanent error cancels all watchers. So does a missing leader,
-    /// unless `waits_for_leader` is set, since the server has already waited for one.
+    /// if the server has already waited for one and `waits_for_leader` is not set.
     async fn stream_ended(&mut self, status: Option<Status>) {
         self.stream = None;
         self.next_endpoint += 1;
-        match status.filter(|status| !(self.waits_for_leader && is_leaderless(status))) {
+        // A new stream is rejected without a wait, either before or after its response headers.
+        let is_new = !self.watchers.iter().any(|it| matches!(it.state, State::Running(_)));
+        let retries = is_new || self.waits_for_leader;
+        match status.filter(|status| !(retries && is_leaderless(status))) {
             Some(status) if self.retry_with_new_token(status.message()) => {}
             Some(status) if !self.client.is_transient(&status) || is_leaderless(&status) => {
                 for number in 0..self.watchers.len() {

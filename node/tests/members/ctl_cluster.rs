@@ -7,6 +7,8 @@ use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use tonic::Status;
+
 use crate::common::cluster::started;
 use crate::common::ports::free_port;
 use crate::common::session::Stream;
@@ -110,6 +112,30 @@ fn watches_and_leases_outlive_the_member_that_served_them() {
     let all: Vec<_> = servers.iter().collect();
     let left = ctl(&all, "get leased --print-value-only");
     assert_eq!(String::from_utf8_lossy(&left.stdout), "v\n");
+}
+
+/// A member that loses its leader just after it has admitted a stream responds like this.
+#[tokio::test]
+async fn a_watch_is_retried_if_the_leader_is_lost_before_it_is_created() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut ctl = quorate();
+    ctl.args(["ctl", "watch", "key", &format!("--endpoints={}", listener.local_addr().unwrap())]);
+    let mut errors =
+        [Status::unavailable("etcdserver: no leader"), Status::permission_denied("second stream")]
+            .into_iter();
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let mut connection = h2::server::handshake(socket).await.unwrap();
+            while let Some(Ok((_, mut respond))) = connection.accept().await {
+                let mut trailers = http::HeaderMap::new();
+                errors.next().unwrap().add_header(&mut trailers).unwrap();
+                let mut body = respond.send_response(http::Response::new(()), false).unwrap();
+                body.send_trailers(trailers).unwrap();
+            }
+        }
+    });
+    let (_, output) = tokio::task::spawn_blocking(|| run_to_exit(ctl)).await.unwrap();
+    assert!(output.contains("second stream"), "{output}");
 }
 
 /// Keep-alive pings alone would take 16 s to detect this.
