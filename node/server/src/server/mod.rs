@@ -263,7 +263,7 @@ async fn serve_ports(
 }
 
 async fn deliver_replies(member: Arc<Member>, wakeup: Wakeup) {
-    member.waiters.deliver(wakeup).await;
+    member.waiters.deliver(wakeup, || member.watchers.run_inline()).await;
 }
 
 /// Wakes the hub on each leader change, so that it can close the streams that require a leader.

@@ -83,8 +83,8 @@ impl WakeOn {
     pub const ANY: Self = Self { batched: true, deferred: true };
 }
 
-/// The duty to do a sleeping receiver's work. The holder must finish with [`Sleeper::leave`] or
-/// [`Sleeper::wake`].
+/// The duty to do a sleeping receiver's work. The holder must finish with [`Sleeper::leave`],
+/// [`Sleeper::release`] or [`Sleeper::wake`].
 #[must_use]
 pub struct Sleeper<'a, T>(&'a Inbox<T>);
 
@@ -105,6 +105,18 @@ impl<T> Sleeper<'_, T> {
             self.0.wake(state);
         }
         true
+    }
+
+    /// Lets the receiver keep sleeping until its own deadline, or wakes it if there is more work.
+    pub fn release(self) {
+        let mut state = self.0.lock();
+        match state.receiver {
+            Receiver::Inline(deadline) if !state.should_wake(WakeOn::ANY) => {
+                state.receiver = Receiver::Asleep(WakeOn::ANY, deadline);
+            }
+            Receiver::Inline(_) => self.0.wake(state),
+            Receiver::Awake | Receiver::Asleep(..) => {}
+        }
     }
 
     /// Wakes the receiver to do the remaining work.
@@ -197,6 +209,22 @@ impl<T> Inbox<T> {
             state.add(item, Urgency::Immediate);
             self.wake(state);
         }
+    }
+
+    /// Like `push`, but the only item of a sleeping receiver does not wake it. If it returns true,
+    /// the sender must arrange a call of [`Inbox::try_claim`].
+    #[must_use]
+    pub fn push_first_without_wake(&self, item: T) -> bool {
+        let mut state = self.lock();
+        if state.closed {
+            return false;
+        }
+        let is_first = matches!(state.receiver, Receiver::Asleep(..)) && state.immediate.is_empty();
+        state.add(item, Urgency::Immediate);
+        if !is_first {
+            self.wake(state);
+        }
+        is_first
     }
 
     /// Queues items, and claims the receiver's work instead of waking it.

@@ -7,13 +7,13 @@
 //!
 //! Waking a tokio task from another thread is expensive. The task enters the global queue, and the
 //! worker woken for it wakes a second one, which finds no work. Writing to a pipe wakes only the
-//! worker that is waiting for I/O, and the client tasks then run on it.
+//! worker that is waiting for I/O, and the client tasks then run on it. So do those of watch
+//! streams, because the delivery task also runs the hub for a small change (`threads/hub.rs`).
 //!
 //! Under load, direct wakeups are better: busy workers poll I/O only occasionally, and a second
 //! worker does find work. `waiters.rs` chooses between the two.
 
 use std::io::{self, PipeReader, PipeWriter, Write};
-use std::mem;
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -30,7 +30,8 @@ type Delivery = (oneshot::Sender<Reply>, Reply);
 
 /// The results waiting for the delivery task.
 pub struct ReplyQueue {
-    deliveries: Mutex<Vec<Delivery>>,
+    /// `Some` from the write of a byte until the task has read it.
+    deliveries: Mutex<Option<Vec<Delivery>>>,
     wakeup: PipeWriter,
 }
 
@@ -43,12 +44,12 @@ impl ReplyQueue {
         Ok((Self { deliveries: Mutex::default(), wakeup }, Wakeup(reader)))
     }
 
-    /// Queues results. Writes a byte only if the queue was empty, because the task takes them all
-    /// at once.
+    /// Queues any results, and wakes the task. Writes a byte only for the first call, because the
+    /// task takes them all at once.
     pub fn put(&self, replies: Vec<Delivery>) {
         let mut deliveries = self.lock();
-        let was_empty = deliveries.is_empty() && !replies.is_empty();
-        deliveries.extend(replies);
+        let was_empty = deliveries.is_none();
+        deliveries.get_or_insert_default().extend(replies);
         drop(deliveries);
         // No further byte is written until the task empties the queue, so the pipe never fills.
         if was_empty && let Err(error) = (&self.wakeup).write_all(&[0]) {
@@ -56,21 +57,23 @@ impl ReplyQueue {
         }
     }
 
-    /// Delivers results until the runtime shuts down.
-    pub async fn deliver(&self, wakeup: Wakeup) {
+    /// Delivers results until the runtime shuts down, and calls `on_wakeup` after each batch.
+    pub async fn deliver(&self, wakeup: Wakeup, on_wakeup: impl Fn()) {
         let mut wakeup = Receiver::from_owned_fd(wakeup.0.into()).unwrap_or_else(|error| {
             fail_with(ErrorKind::System.wrap("cannot wait for responses", error));
         });
         loop {
             wait_for_byte(&mut wakeup).await;
-            for (waiter, reply) in mem::take(&mut *self.lock()) {
+            let deliveries = self.lock().take();
+            for (waiter, reply) in deliveries.into_iter().flatten() {
                 // This fails only if the caller has given up.
                 let _ = waiter.send(reply);
             }
+            on_wakeup();
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Delivery>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Vec<Delivery>>> {
         self.deliveries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -115,7 +118,7 @@ mod tests {
         (0..100_000).for_each(|_| waiting.extend(enqueue(&replies, 1)));
         let replies = Arc::new(replies);
         let other = Arc::clone(&replies);
-        tokio::spawn(async move { other.deliver(wakeup).await });
+        tokio::spawn(async move { other.deliver(wakeup, || ()).await });
         let late =
             thread::spawn(move || (0..1000).flat_map(|n| enqueue(&replies, n % 3)).collect());
         for answer in waiting {

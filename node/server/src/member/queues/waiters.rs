@@ -160,7 +160,7 @@ impl Waiters {
         self.ready.store(table.is_ready(), Ordering::Relaxed);
         let waiting = table.len() + found.len();
         drop(table);
-        if waiting <= MAX_VIA_PIPE && context == RunContext::Thread {
+        if waiting <= MAX_VIA_PIPE && context == RunContext::Thread && !found.is_empty() {
             return self.replies.put(found);
         }
         for (waiter, result) in found {
@@ -169,9 +169,14 @@ impl Waiters {
         }
     }
 
-    /// Delivers queued results until the runtime shuts down.
-    pub async fn deliver(&self, wakeup: Wakeup) {
-        self.replies.deliver(wakeup).await;
+    /// Delivers queued results until the runtime shuts down, and calls `on_wakeup` after each batch.
+    pub async fn deliver(&self, wakeup: Wakeup, on_wakeup: impl Fn()) {
+        self.replies.deliver(wakeup, on_wakeup).await;
+    }
+
+    /// Wakes the delivery task, even without results.
+    pub fn wake_delivery(&self) {
+        self.replies.put(Vec::new());
     }
 
     /// Returns the number of pending requests.

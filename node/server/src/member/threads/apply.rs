@@ -361,14 +361,13 @@ impl ApplyThread {
         if let Some(auth) = auth {
             self.member.watchers.inbox.push(HubTask::Input(auth));
         }
-        if let Some(changes) = changes {
-            if !step.omitted_previous.is_empty() {
-                self.member.watchers.inbox.push(HubTask::Omitted(step.omitted_previous));
-            }
-            self.member.watchers.inbox.push(HubTask::Input(changes));
-        }
+        let needs_delivery =
+            changes.is_some_and(|it| self.member.watchers.publish(it, step.omitted_previous));
         self.count(&effects.answers);
         self.member.waiters.complete_omitting(context, effects.answers, step.omitted_pairs);
+        if needs_delivery {
+            self.member.waiters.wake_delivery();
+        }
         self.image.push(effects.rows);
         if !effects.v2.is_empty() {
             effects.v2.iter().for_each(|done| self.member.v2_counts.count_change(*done));

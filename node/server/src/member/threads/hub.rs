@@ -9,17 +9,20 @@
 //! bounded inbox.
 //!
 //! A round's messages for one stream are queued together, and wake its task once.
+//!
+//! Waking this thread, and then a runtime worker, takes longer than delivering one small change.
+//! While the thread sleeps, the task that delivers responses (`queues/responses.rs`) does that inline.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use quorate_common::clock::{TICK, passed};
 use quorate_common::metrics::values::Gauge;
 use quorate_core::api::Subject;
 use quorate_core::limits::Load;
-use quorate_core::store::{OmittedPrevious, Values};
+use quorate_core::store::{OmittedPrevious, Values, Written};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::wal::Identity;
 use quorate_core::watch::{
@@ -32,6 +35,7 @@ use super::loader::Loader;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::stream::StreamQueue;
+use crate::supervisor::PanicGuard;
 
 /// The maximum number of client requests queued for the hub.
 const INBOX_LIMIT: usize = 65_536;
@@ -54,6 +58,10 @@ const FETCH_BUDGET: usize = 1000;
 const FETCH_PREVIOUS: usize = 2 << 20;
 /// The number of unsynced watchers served from one fetch.
 const WATCHERS_PER_STEP: usize = 512;
+/// The limits within which a round runs inline.
+const MAX_INLINE_CHANGES: usize = 8;
+const MAX_INLINE_BYTES: usize = 16 << 10;
+const MAX_INLINE_WATCHERS: usize = 256;
 
 /// A task for the hub thread.
 #[derive(Clone)]
@@ -79,6 +87,8 @@ pub struct Watchers {
     /// The numbers of streams, watchers and slow watchers.
     pub counts: [AtomicUsize; 3],
     last_stream_id: AtomicU64,
+    /// Weak, because the hub refers to the member.
+    hub: OnceLock<Weak<Mutex<HubThread>>>,
 }
 
 impl Watchers {
@@ -90,7 +100,42 @@ impl Watchers {
             pending: Arc::default(),
             counts: Default::default(),
             last_stream_id: AtomicU64::new(0),
+            hub: OnceLock::new(),
         }
+    }
+
+    /// Queues applied changes. If it returns true, the caller must wake the delivery task.
+    #[must_use]
+    pub fn publish(&self, changes: WatchInput, omitted: OmittedPrevious) -> bool {
+        if !omitted.is_empty() {
+            self.inbox.push(HubTask::Omitted(omitted));
+        }
+        if self.is_brief(&changes) {
+            return self.inbox.push_first_without_wake(HubTask::Input(changes));
+        }
+        self.inbox.push(HubTask::Input(changes));
+        false
+    }
+
+    /// Delivers the changes that [`Self::publish`] has left to the delivery task, if any.
+    pub fn run_inline(&self) {
+        let Some(thread) = self.inbox.try_claim() else { return };
+        let hub = self.hub.get().and_then(Weak::upgrade);
+        if !hub.is_some_and(|hub| hub.try_lock().is_ok_and(|mut hub| hub.run_inline())) {
+            // Unlike a bare wakeup, this also reaches a thread that is about to sleep.
+            self.inbox.push(HubTask::Wake);
+        }
+        thread.release();
+    }
+
+    /// Whether `input` publishes little, to few watchers, none of which reads history.
+    fn is_brief(&self, input: &WatchInput) -> bool {
+        let [_, watchers, slow] = self.counts.each_ref().map(|it| it.load(Ordering::Relaxed));
+        let WatchInput::Published { changes, .. } = input else { return false };
+        watchers <= MAX_INLINE_WATCHERS
+            && slow == 0
+            && changes.len() <= MAX_INLINE_CHANGES
+            && changes.iter().map(Written::bytes).sum::<usize>() <= MAX_INLINE_BYTES
     }
 
     /// Allocates a stream ID.
@@ -135,12 +180,39 @@ pub fn settings(
     }
 }
 
-/// The state of the hub thread.
+/// Runs until the inbox is closed and empty.
+pub fn run(hub: HubThread) {
+    let (watchers, hub) = (Arc::clone(&hub.member.watchers), Arc::new(Mutex::new(hub)));
+    watchers.hub.get_or_init(|| Arc::downgrade(&hub));
+    loop {
+        let mut hub = hub.lock().unwrap_or_else(PoisonError::into_inner);
+        // Only a drain's leftovers may delay new tasks, because watchers that catch up add
+        // inputs with every chunk.
+        if !hub.has_leftovers && watchers.inbox.try_take(&mut hub.tasks, true) == InboxState::Closed
+        {
+            return;
+        }
+        hub.accept_tasks();
+        hub.dispatch();
+        let until = hub.next_deadline();
+        hub.deadline = until;
+        drop(hub);
+        watchers.inbox.wait(until, WakeOn::ANY);
+    }
+}
+
+/// The state of the hub, which one thread at a time uses.
 pub struct HubThread {
     actor: WatchActor,
     member: Arc<Member>,
     queues: HashMap<StreamId, Arc<StreamQueue>>,
+    tasks: Vec<HubTask>,
     inputs: VecDeque<WatchInput>,
+    /// Whether the last drain left inputs, and whether it left any work.
+    has_leftovers: bool,
+    has_more: bool,
+    /// When the thread wakes without a task.
+    deadline: Option<Instant>,
     leader: (Term, bool),
     /// When the last whole tick ended.
     clock: Instant,
@@ -157,48 +229,71 @@ impl HubThread {
             actor: WatchActor::new(hub),
             member,
             queues: HashMap::new(),
+            tasks: Vec::new(),
             inputs: VecDeque::new(),
+            has_leftovers: false,
+            has_more: false,
+            deadline: None,
             leader: (Term::default(), false),
             clock: Instant::now(),
             loader: Loader::default(),
         }
     }
 
-    /// Runs until the inbox is closed and empty.
-    pub fn run(mut self) {
-        let member = Arc::clone(&self.member);
-        let inbox = &member.watchers.inbox;
-        let (mut tasks, mut more, mut has_leftovers) = (Vec::new(), false, false);
-        loop {
-            // Only a drain's leftovers may delay new tasks, because watchers that catch up add
-            // inputs with every chunk.
-            let until = self.next_deadline(more || !self.inputs.is_empty());
-            if !has_leftovers && inbox.take(&mut tasks, until, WakeOn::ANY) == InboxState::Closed {
-                break;
-            }
-            // Update the leader first, because it decides whether a new stream may open.
-            self.poll_time_and_leader();
-            tasks.drain(..).for_each(|task| self.accept(task));
-            if let Some(values) = self.loader.take() {
-                self.actor.loaded(values);
-            }
-            let Dispatch { messages, endings, taken, more: left } =
-                self.actor.drain(&mut self.inputs, &*member);
-            (more, has_leftovers) = (left, !self.inputs.is_empty());
-            if let Some(values) = self.actor.take_load() {
-                let watchers = Arc::clone(&member.watchers);
-                self.loader.load(values, move || watchers.inbox.push(HubTask::Wake));
-            }
-            self.send(messages);
-            endings.into_iter().for_each(|(stream, reason)| self.end(stream, reason));
-            self.publish_counts();
-            self.update_backlog(taken);
+    /// Delivers one small change in place of the thread. Returns whether that may keep sleeping.
+    fn run_inline(&mut self) -> bool {
+        let _guard = PanicGuard;
+        if self.has_work() {
+            return false;
         }
+        let watchers = &self.member.watchers;
+        watchers.inbox.try_take(&mut self.tasks, true);
+        let is_brief = matches!(&self.tasks[..], [HubTask::Input(it)] if watchers.is_brief(it));
+        self.accept_tasks();
+        if is_brief {
+            self.dispatch();
+            // Sending has revealed how much the clients have read.
+            if !self.has_more && !self.inputs.is_empty() {
+                self.dispatch();
+            }
+        }
+        let is_awake_by = |due| self.deadline.is_some_and(|deadline| deadline <= due);
+        is_brief && !self.has_work() && self.next_deadline().is_none_or(is_awake_by)
     }
 
-    /// Returns when to stop waiting for tasks, which is now if there is `more` to do.
-    fn next_deadline(&self, more: bool) -> Option<Instant> {
-        if more {
+    fn accept_tasks(&mut self) {
+        // Update the leader first, because it decides whether a new stream may open.
+        self.poll_time_and_leader();
+        let mut tasks = std::mem::take(&mut self.tasks);
+        tasks.drain(..).for_each(|task| self.accept(task));
+        self.tasks = tasks;
+    }
+
+    /// Runs one drain of the actor, and passes on its outputs.
+    fn dispatch(&mut self) {
+        if let Some(values) = self.loader.take() {
+            self.actor.loaded(values);
+        }
+        let Dispatch { messages, endings, taken, more } =
+            self.actor.drain(&mut self.inputs, &*self.member);
+        (self.has_more, self.has_leftovers) = (more, !self.inputs.is_empty());
+        if let Some(values) = self.actor.take_load() {
+            let watchers = Arc::clone(&self.member.watchers);
+            self.loader.load(values, move || watchers.inbox.push(HubTask::Wake));
+        }
+        self.send(messages);
+        endings.into_iter().for_each(|(stream, reason)| self.end(stream, reason));
+        self.publish_counts();
+        self.update_backlog(taken);
+    }
+
+    fn has_work(&self) -> bool {
+        self.has_more || !self.inputs.is_empty()
+    }
+
+    /// Returns when to stop waiting for tasks.
+    fn next_deadline(&self) -> Option<Instant> {
+        if self.has_work() {
             return Some(Instant::now());
         }
         let ticks = u32::try_from(self.actor.hub().next_timeout()?.0).unwrap_or(u32::MAX);

@@ -236,7 +236,7 @@ impl Parts {
         spawn("storage", move || storage.run())?;
         spawn("apply", move || apply::run(&apply))?;
         spawn("wal", move || wal.run())?;
-        spawn("hub", move || hub.run())?;
+        spawn("hub", move || hub::run(hub))?;
         spawn("snapshots", move || snapshotter.run())?;
         spawn("consensus", move || member.run_consensus(driver))?;
         Ok(threads)
