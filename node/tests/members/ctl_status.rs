@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
-use crate::common::cluster::{leader, put_with_retry};
+use crate::common::cluster::{leader, put_with_retry, started};
 use crate::common::etcd::{can_run, is_installed};
 use crate::common::proxy::Proxy;
 use crate::common::tls::{self, LOCAL, QUORATE, TestCa};
@@ -61,6 +61,18 @@ fn one_member_reports_a_healthy_a_degraded_and_a_lost_cluster() {
     wait_for_status(&members[0], 9, "m1 is unreachable from m0 (no contact so far)");
     let endpoints = || ctl(&members[0], "endpoint status --cluster --command-timeout 2s");
     wait_for(endpoints, 1, &members[1].client_url);
+}
+
+#[test]
+fn the_status_is_that_at_the_end_of_the_wait_for_hung_endpoints() {
+    let members = started(&[]);
+    wait_for_status(&members[0], 0, "tolerates 1 more failure");
+    members[1..].iter().for_each(|member| member.signal("STOP"));
+    let endpoints = Vec::from_iter(members.iter().map(|member| &member.client_url[..])).join(",");
+    let mut status = quorate();
+    status.args(["ctl", "status", "--command-timeout=10s", "--endpoints", &endpoints]);
+    let (code, text) = run_to_exit(status);
+    assert!(code == Some(9) && text.contains("m1 is unreachable from m0"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

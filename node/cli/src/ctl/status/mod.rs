@@ -98,7 +98,13 @@ impl Sources {
         {
             let source = sources.0.entry(address).or_default();
             let view = match event {
-                Event::View(view) => source.view.insert(view),
+                Event::View(mut view) => {
+                    // With etcd's API, the member list follows in a second view.
+                    if let Some(earlier) = source.view.take_if(|_| view.members.is_empty()) {
+                        view.members = earlier.members;
+                    }
+                    source.view.insert(view)
+                }
                 Event::Done(result) => {
                     source.result = Some(result);
                     continue;

@@ -1,8 +1,11 @@
 //! Gets one member's view, or makes one from what etcd's API offers.
 //!
 //! Authentication and older releases can wait for a quorum, so each partial view is reported at once.
+//! The command may wait for other members, so a complete view is refreshed until it exits.
 
 use std::error::Error;
+use std::pin::pin;
+use std::time::Duration;
 
 use quorate_client::connector::{Connector, DialTarget, LastTlsError};
 use quorate_client::credentials::{Login, Token};
@@ -17,15 +20,19 @@ use quorate_core::api::etcdserverpb::{
     AlarmMember, AlarmType, MemberListRequest, StatusRequest, StatusResponse,
 };
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::sleep;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
+
 pub enum Event {
     /// Replaces any earlier view.
     View(View),
+    /// The first query has finished, or a later one has failed.
     Done(Result<(), String>),
 }
 
@@ -41,13 +48,16 @@ impl Query {
     pub async fn run(self) {
         let tls_error = LastTlsError::default();
         let connector = Connector::new(self.target.clone(), tls_error.clone());
-        let result = match connector.channel(&self.endpoint, None).await {
-            Ok(channel) => self.query(&channel).await.map_err(|status| self.describe(&status)),
-            Err(reason) => Err(reason),
+        let reason = match connector.channel(&self.endpoint, None).await {
+            Ok(channel) => match self.follow(&channel).await {
+                Ok(()) => return,
+                Err(status) => self.describe(&status),
+            },
+            Err(reason) => reason,
         };
         let prefix = format!("{}: ", self.target);
         let tls_error = tls_error.take().map(|it| it.trim_start_matches(&prefix).to_owned());
-        self.report(Event::Done(result.map_err(|reason| tls_error.unwrap_or(reason))));
+        self.report(Event::Done(Err(tls_error.unwrap_or(reason))));
     }
 
     fn describe(&self, status: &Status) -> String {
@@ -60,12 +70,37 @@ impl Query {
         }
     }
 
-    async fn query(&self, channel: &Channel) -> Result<(), Status> {
-        match (self.query_with(channel, Token::default()).await, &self.login) {
+    /// Reports views until the command has stopped waiting.
+    async fn follow(&self, channel: &Channel) -> Result<(), Status> {
+        let token = match (self.query_with(channel, Token::default()).await, &self.login) {
             (Ok(false) | Err(_), Some(login)) => {
-                self.query_with(channel, login.token(channel.clone()).await?).await.map(drop)
+                let token = self.authenticate(channel, login).await?;
+                self.query_with(channel, token.clone()).await?;
+                token
             }
-            (result, _) => result.map(drop),
+            (result, _) => result.map(|_| Token::default())?,
+        };
+        self.report(Event::Done(Ok(())));
+        self.refresh(channel, token).await
+    }
+
+    /// Gets a token, which needs a quorum. Meanwhile, the view without one stays current.
+    async fn authenticate(&self, channel: &Channel, login: &Login) -> Result<Token, Status> {
+        let mut token = pin!(login.token(channel.clone()));
+        tokio::select! {
+            token = &mut token => token,
+            // Without a token, etcd may reject the query.
+            _ = self.refresh(channel, Token::default()) => token.await,
+        }
+    }
+
+    async fn refresh(&self, channel: &Channel, token: Token) -> Result<(), Status> {
+        loop {
+            sleep(REFRESH_INTERVAL).await;
+            if self.events.is_closed() {
+                return Ok(());
+            }
+            self.query_with(channel, token.clone()).await?;
         }
     }
 
