@@ -81,8 +81,13 @@ pub(super) fn add_problems(evidence: &Evidence<'_>, problems: &mut Vec<Problem>)
             Subject::Links(first, _) if it.kind == Kind::Unreachable => *first == id,
             subject => it.kind < Kind::Lagging && subject.members().contains(&id),
         };
+        let is_slowness = |it: &Problem| matches!(it.kind, Kind::SlowDisk | Kind::SlowLink);
         if !problems.iter().any(explains) {
             problems.extend(lagging(evidence, id).or_else(|| unobserved(evidence, id)));
+        } else if problems.iter().filter(|it| explains(it)).all(is_slowness) {
+            // A slow member still helps to commit writes, unless it lags.
+            let is_active = evidence.progress(id).is_some_and(|it| it.is_active);
+            problems.extend(lagging(evidence, id).filter(|_| is_active));
         }
     }
 }

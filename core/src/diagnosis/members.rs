@@ -94,9 +94,11 @@ pub(super) fn problems(evidence: &Evidence<'_>) -> Vec<Problem> {
     for id in evidence.ids() {
         let mut findings = Vec::from_iter(evidence.stalled.get(&id).map(|age| stalled(*age)));
         if let Some(own) = evidence.current.get(&id) {
-            findings.extend(
-                [disk(own), space(own), activity(own), log(own), backup(own)].into_iter().flatten(),
-            );
+            let disk = disk(own);
+            // A hung disk also stops the archiver, whatever the state of its destination.
+            let backup = backup(own).filter(|_| !matches!(disk, Some((Kind::HungDisk, _))));
+            findings
+                .extend([disk, space(own), activity(own), log(own), backup].into_iter().flatten());
             findings.extend(certificate("client", own.client_certificate_seconds));
             findings.extend(certificate("peer", own.peer_certificate_seconds));
         }

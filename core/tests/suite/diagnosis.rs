@@ -93,6 +93,15 @@ fn sentences() {
         it.0[0].links[1].transit_ms = 3000;
     });
     case("a thin link", 3, &[1], |it| it.0[0].links[1].transit_ms = 3000);
+    case("lag on a thin link", 3, &[1], |it| {
+        it.0[0].links[1].transit_ms = 3000;
+        it.0[0].links[1].progress =
+            Some(Progress { is_active: true, missing: 9, missing_ms: 9000 });
+    });
+    case("a hung disk explains a lagging backup", 3, &[1], |it| {
+        it.0[1].write_wait_ms = 40_000;
+        it.0[1].backup = Some(Backup { lag_ms: 40_000, ..Backup::default() });
+    });
     case("unexplained lag", 3, &[1], |it| {
         it.0[0].links[1].progress =
             Some(Progress { is_active: true, missing: 9, missing_ms: 9000 });
