@@ -46,7 +46,7 @@ pub(crate) fn dropped_lines() -> u64 {
     all().map(Sink::dropped).sum()
 }
 
-/// Returns the longest time for which an output has been writing one line.
+/// Returns the longest time for which an output has been writing one line, or has delayed a request.
 pub fn write_wait() -> Duration {
     all().filter_map(Sink::write_wait).max().unwrap_or_default()
 }

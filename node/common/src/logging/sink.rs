@@ -30,8 +30,8 @@ struct Shared {
 struct State {
     buffer: LogBuffer,
     writing_since: Option<Instant>,
-    /// The tasks that wait for a line, ordered by its number.
-    waiting: VecDeque<(u64, oneshot::Sender<()>)>,
+    /// The tasks that wait for a line, ordered by its number, and since when.
+    waiting: VecDeque<(u64, Instant, oneshot::Sender<()>)>,
 }
 
 /// Adds lines of one kind to a sink. Each write must be a complete line.
@@ -67,7 +67,9 @@ impl Sink {
     }
 
     pub fn write_wait(&self) -> Option<Duration> {
-        self.lock().writing_since.map(|since| since.elapsed())
+        let state = self.lock();
+        let longest = state.waiting.front().map(|(_, since, _)| *since);
+        longest.into_iter().chain(state.writing_since).min().map(|since| since.elapsed())
     }
 
     pub fn admits_requests(&self) -> bool {
@@ -90,7 +92,7 @@ impl Sink {
             if buffer.is_finished(buffer.last()) {
                 return;
             }
-            waiting.push_back((buffer.last(), sender));
+            waiting.push_back((buffer.last(), Instant::now(), sender));
         }
         let _ = receiver.await; // Dropping the sender is the signal.
     }
@@ -136,7 +138,7 @@ impl Sink {
         let State { buffer, waiting, writing_since } = &mut *self.lock();
         *writing_since = None;
         let dropped = buffer.finish(is_written);
-        waiting.drain(..waiting.partition_point(|(line, _)| buffer.is_finished(*line)));
+        waiting.drain(..waiting.partition_point(|(line, ..)| buffer.is_finished(*line)));
         dropped
     }
 
@@ -192,6 +194,21 @@ impl Write for LineWriter<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_output_counts_as_blocked_while_a_request_waits_for_its_backlog() {
+        let (permit, permits) = std::sync::mpsc::sync_channel(0);
+        let write =
+            move |line: &[u8]| permits.recv().map(|()| line.len()).map_err(io::Error::other);
+        let sink = Sink::start("slow".to_owned(), write).unwrap();
+        (0..3).for_each(|_| sink.push("line\n", LineKind::Request));
+        assert_eq!(futures_util::FutureExt::now_or_never(sink.written()), None);
+        let waiting_since = Instant::now();
+        thread::sleep(TICK);
+        (0..2).for_each(|_| permit.send(()).unwrap());
+        let waited = waiting_since.elapsed();
+        assert!(sink.write_wait() >= Some(waited));
+    }
 
     #[test]
     fn a_partly_written_line_continues_after_a_temporary_error() {
