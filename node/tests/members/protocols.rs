@@ -145,6 +145,23 @@ fn a_half_closed_connection_gets_its_response_unless_it_would_wait() {
     assert!(!watch.contains("error"), "{watch}");
 }
 
+/// Without this timeout, it would keep its memory until the end of the input becomes an error.
+#[test]
+fn a_truncated_upload_times_out_and_a_complete_one_succeeds() {
+    let mut server = Server::single();
+    server.run();
+    let body = format!(r#"{{"key":"aw==","value":"{}"}}"#, "A".repeat(100_000));
+    let put = half_closed(&server, "POST /v3/kv/put", &body);
+    assert!(put.contains(r#""revision":"2""#), "{put}");
+    let mut socket = TcpStream::connect(server.client_url.trim_start_matches("http://")).unwrap();
+    let head = "POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 200000\r\n\r\n";
+    write!(socket, "{head}{}", &body[..50_000]).unwrap();
+    socket.shutdown(Shutdown::Write).unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    assert!(response.contains("request timed out"), "{response}");
+}
+
 #[tokio::test]
 async fn the_peer_port_lists_the_members() {
     let mut server = Server::single();

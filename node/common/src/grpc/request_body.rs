@@ -187,9 +187,11 @@ impl Share {
             async move {
                 let mut timer = UploadTimer::new(budget.flow.received());
                 loop {
+                    // The caller has one more interval to take the bytes that came before the end.
+                    let is_truncated = budget.flow.has_input_ended();
                     after(UploadTimer::INTERVAL).await;
                     let received = budget.flow.received();
-                    if budget.lock().is_stalled(&mut timer, received) {
+                    if is_truncated || budget.lock().is_stalled(&mut timer, received) {
                         return;
                     }
                 }

@@ -22,6 +22,7 @@ pub(super) struct Traffic(Arc<Mutex<State>>);
 struct State {
     uploader: Option<Uploader>,
     received: u64,
+    has_input_ended: bool,
     inbound: Scanner,
     outbound: Scanner,
     windows: SendWindows,
@@ -72,6 +73,10 @@ impl Traffic {
         });
     }
 
+    pub fn on_end_of_input(&self) {
+        self.lock().has_input_ended = true;
+    }
+
     /// Records that the first `written` bytes of `slices` were accepted.
     pub fn on_write(&self, slices: &[IoSlice<'_>], mut written: usize, is_http2: bool) {
         let State { outbound, windows, .. } = &mut *self.lock();
@@ -106,6 +111,11 @@ impl Traffic {
 }
 
 impl Flow {
+    /// Whether the client has shut down its sending side, which hyper may not know yet.
+    pub(crate) fn has_input_ended(&self) -> bool {
+        self.traffic.as_ref().is_some_and(|traffic| traffic.lock().has_input_ended)
+    }
+
     /// See [`SendWindows::is_advancing`].
     pub fn is_advancing(&self, previous: &mut SendProgress) -> bool {
         let traffic = self.traffic.as_ref();

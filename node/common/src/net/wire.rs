@@ -149,6 +149,7 @@ impl AsyncRead for Wire {
             metrics.received.add(read as u64);
         }
         if read == 0 && buffer.remaining() > 0 && matches!(result, Poll::Ready(Ok(()))) {
+            self.traffic.on_end_of_input();
             ready!(self.half_close.poll_end(context));
         }
         result
