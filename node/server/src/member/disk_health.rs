@@ -61,7 +61,7 @@ impl DiskHealth {
         }
         let was_below = std::mem::replace(&mut self.is_below_reserve, output.is_below_reserve);
         match (was_below, output.is_below_reserve) {
-            (false, true) => tracing::warn!("{}", member.space.describe_shortage()),
+            (false, true) => log_shortage(member),
             (true, false) => tracing::info!("disk space is above the reserve again"),
             (false, false) | (true, true) => {}
         }
@@ -85,6 +85,17 @@ impl DiskHealth {
                 link.send_disk_report(consensus.disk_report(*peer));
             }
         }
+    }
+}
+
+fn log_shortage(member: &Member) {
+    tracing::warn!("{}", member.space.describe_shortage());
+    let retained = member.try_store().map_or(0, |store| store.retained_bytes() >> 20);
+    if retained > 0 {
+        tracing::warn!(
+            "slow readers retain {retained} MiB of the data disk in a file that `du` does not \
+             show; it is freed when they finish or disconnect"
+        );
     }
 }
 
