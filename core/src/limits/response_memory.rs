@@ -18,8 +18,6 @@
 //! - A response is canceled only after `stall_timeout` without progress, and only if another
 //!   response needs its memory or it is blocked by its own client.
 //! - Watch streams may exceed the large pool by a quarter, so their events do not wait for reads.
-//! - So may connections that hold nothing, while another one sends many responses slowly. Its
-//!   streams take turns, so none of them stalls or finishes for a long time.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -83,8 +81,6 @@ struct Response {
     is_watch: bool,
     /// How long it has waited for its client without progress.
     idle: Ticks,
-    /// How long it has been in its state.
-    age: Ticks,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -159,7 +155,7 @@ impl ResponseMemory {
     pub fn open(&mut self, connection: u64) -> ResponseId {
         self.last += 1;
         let (state, idle) = (State::Holds(0), Ticks(0));
-        let response = Response { connection, state, is_watch: false, idle, age: Ticks(0) };
+        let response = Response { connection, state, is_watch: false, idle };
         self.responses.insert(ResponseId(self.last), response);
         self.connections.entry(connection).or_default().responses += 1;
         ResponseId(self.last)
@@ -251,7 +247,6 @@ impl ResponseMemory {
                 State::Canceled(_) => false,
             };
             response.idle = Ticks(if is_idle { response.idle.0 + elapsed.0 } else { 0 });
-            response.age.0 += elapsed.0;
             if response.idle >= stall_timeout {
                 overdue.push(*id);
             }
@@ -270,9 +265,6 @@ impl ResponseMemory {
             self.set(id, State::Canceled(buffered));
             self.actions.push((id, ResponseAction::Cancel));
             self.admit(connection);
-        }
-        if self.has_slow_connection() {
-            self.admit_beyond_capacity();
         }
     }
 
@@ -298,33 +290,6 @@ impl ResponseMemory {
         }
     }
 
-    /// Whether a connection holds more than its share, for several responses that progress.
-    fn has_slow_connection(&self) -> bool {
-        self.responses.values().any(|Response { connection, state, idle, .. }| {
-            let (own, all) = (state.held(), self.connections[connection].held.large);
-            *idle == Ticks(0) && own > self.limits.small && all > own.max(self.share())
-        })
-    }
-
-    /// Admits one response of each connection that holds nothing, and has waited for a while.
-    fn admit_beyond_capacity(&mut self) {
-        let ResponseLimits { capacity, stall_timeout, .. } = self.limits;
-        let queued = self.queued.large.iter().filter(|it| !self.is_blocked(**it));
-        let empty = queued.map(|it| &self.connections[it]).filter(|it| it.held.large == 0);
-        let first_of_each = empty.filter_map(|it| it.queues.large.first_key_value());
-        let by_position = BTreeMap::from_iter(first_of_each.map(|(at, it)| (*at, *it)));
-        for (id, bytes) in by_position.into_values() {
-            let has_waited = self.responses[&id].age.0 >= stall_timeout.0 / 5;
-            if has_waited && self.total.large + bytes <= capacity + capacity / 4 {
-                self.resume(id, bytes);
-            }
-        }
-    }
-
-    fn share(&self) -> usize {
-        self.limits.capacity / self.active_connections.max(1)
-    }
-
     fn admit_small(&mut self, connection: u64) {
         while !self.is_blocked(connection)
             && let Some(&(id, bytes)) = self.connections[&connection].queues.small.values().next()
@@ -346,7 +311,7 @@ impl ResponseMemory {
 
     /// Returns the large response to admit next, and its size.
     fn next_large(&self) -> Option<(ResponseId, usize)> {
-        let share = self.share();
+        let share = self.limits.capacity / self.active_connections.max(1);
         let unblocked =
             self.queued.large.iter().filter(|connection| !self.is_blocked(**connection));
         let first_of_each = unblocked.filter_map(|connection| {
@@ -362,7 +327,7 @@ impl ResponseMemory {
     fn set(&mut self, id: ResponseId, state: State) {
         let response = self.responses.get_mut(&id).expect("the response is open");
         let (before, small) = (mem::replace(&mut response.state, state), self.limits.small);
-        (response.idle, response.age) = (Ticks(0), Ticks(0));
+        response.idle = Ticks(0);
         let connection = self.connections.get_mut(&response.connection).expect("it has a response");
         connection.has_progressed |= state == State::Holds(0) && before.held() > 0;
         if response.is_watch {

@@ -49,23 +49,6 @@ fn the_per_connection_limit_applies_only_while_another_connection_waits() {
 }
 
 #[test]
-fn others_exceed_the_capacity_while_one_connection_sends_many_responses_slowly() {
-    let mut memory = new_memory();
-    let _slow = [100; 4].map(|bytes| hold(&mut memory, 1, bytes));
-    let [_own, first, second, third] = [1, 2, 2, 3].map(|it| wait(&mut memory, it, 50));
-    let fourth = wait(&mut memory, 4, 50);
-    assert_eq!(stall(&mut memory, 3), [], "a stalled client is canceled instead");
-    let progress = |memory: &mut ResponseMemory| {
-        memory.tick(SECOND, COMPACTION_IDLE, |_| false);
-        memory.take_actions()
-    };
-    assert_eq!(progress(&mut memory), [(first, Resume), (third, Resume)]);
-    assert_eq!((progress(&mut memory), memory.reserved()), (Vec::new(), 500));
-    [first, third].into_iter().for_each(|id| memory.close(id));
-    assert_eq!(progress(&mut memory), [(second, Resume), (fourth, Resume)]);
-}
-
-#[test]
 fn a_later_large_response_does_not_pass_an_earlier_one_but_a_small_one_does() {
     let mut memory = new_memory();
     let held = hold(&mut memory, 1, 300);
