@@ -195,6 +195,8 @@ fn etcd_shows_what_its_api_offers() {
     assert!(text.contains("do not report disk or link problems"), "{text}");
     members[2].kill();
     wait_for_status(&members[0], 8, "The state of m2 is unknown");
-    members[0].post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#);
+    // If m2 was the leader, the first proposal is lost.
+    let alarm = r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#;
+    wait("the alarm", || (members[0].post("/v3/maintenance/alarm", alarm).0 == 200).then_some(()));
     wait_for_status(&members[0], 9, "the NOSPACE alarm is active");
 }
