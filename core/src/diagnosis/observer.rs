@@ -11,8 +11,6 @@ use crate::link::bulk::ChannelStatus;
 use crate::member::Consensus;
 use crate::types::{Index, NodeId, Term, Ticks};
 
-/// The longest time between two observations.
-const MAX_INTERVAL: u64 = 500;
 /// In election timeouts: the silence after which a link is down, the samples of a median, and how
 /// long the last fsync describes an idle disk.
 const SILENCE: u64 = 2;
@@ -101,7 +99,8 @@ impl Observer {
         }
         is_due |= now >= self.next_observation;
         if is_due {
-            self.next_observation = now + MAX_INTERVAL.min(timeout / 2);
+            // A fixed rate would take much of a link that is slow enough to need a long timeout.
+            self.next_observation = now + timeout / 2;
         }
         is_due
     }

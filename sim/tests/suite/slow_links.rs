@@ -46,3 +46,8 @@ fn a_follower_catches_up_while_a_snapshot_waits_for_a_stopped_member() {
     let outcome = simulate(Plan::draw(492_391_570), Engine::Raw, None, None);
     assert_eq!((outcome.verdict, outcome.counters.get(Counter::CatchUpsUnderLoad)), (Ok(()), 1));
 }
+
+#[test]
+fn observations_leave_a_link_with_a_long_election_timeout_to_its_snapshot() {
+    assert_eq!(simulate(Plan::draw(902_460_629), Engine::Raw, None, None).verdict, Ok(()));
+}
