@@ -32,6 +32,10 @@ impl Trial {
     async fn begin() -> Self {
         let mut member = Server::single();
         member.run();
+        Self::of(member).await
+    }
+
+    async fn of(member: Server) -> Self {
         let client = member.client().await;
         let other = member.client().await;
         let witness = tokio::spawn(async move {
@@ -65,7 +69,13 @@ fn idle_txn() -> TxnRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn hundreds_of_large_requests_at_once_take_turns() {
-    let trial = Trial::begin().await;
+    // The allocator would keep freed memory for seconds, and the Raft log the applied requests.
+    let mut member =
+        Server::single().with("--snapshot-count=1").with("--snapshot-catchup-entries=1");
+    let mut command = member.command();
+    command.env("MIMALLOC_PURGE_DELAY", "0");
+    member.run_command(command);
+    let trial = Trial::of(member).await;
     let txn = idle_txn();
     let all = (0..300).map(|_| {
         let (mut kv, txn) = (trial.client.kv.clone(), txn.clone());
