@@ -20,6 +20,8 @@ const HUNG_WRITE: u64 = 3;
 const HUNG_APPLY: u64 = 6;
 /// An fsync is slow if it exceeds both this and a tenth of the election timeout.
 const SLOW_FSYNC: Micros = Micros(100_000);
+/// Less than the 5 s after which `ctl` and etcdctl abandon a read.
+const RESPONSE_WAIT_MS: u64 = 3000;
 const QUOTA_PERCENT: u64 = 80;
 /// Beyond `--backup-max-lag`. It allows for one retry of an upload.
 const BACKUP_GRACE_MS: u64 = 15_000;
@@ -97,8 +99,8 @@ pub(super) fn problems(evidence: &Evidence<'_>) -> Vec<Problem> {
             let disk = disk(own);
             // A hung disk also stops the archiver, whatever the state of its destination.
             let backup = backup(own).filter(|_| !matches!(disk, Some((Kind::HungDisk, _))));
-            findings
-                .extend([disk, space(own), activity(own), log(own), backup].into_iter().flatten());
+            let all = [disk, space(own), activity(own), log(own), responses(own), backup];
+            findings.extend(all.into_iter().flatten());
             findings.extend(certificate("client", own.client_certificate_seconds));
             findings.extend(certificate("peer", own.peer_certificate_seconds));
         }
@@ -175,6 +177,14 @@ fn log(own: &Observation) -> Option<Finding> {
         Micros::from_millis(own.log_wait_ms)
     );
     own.exceeds(own.log_wait_ms, HUNG_WRITE).then_some((Kind::BlockedLog, text))
+}
+
+fn responses(own: &Observation) -> Option<Finding> {
+    let text = format!(
+        "has delayed a large response for {}, because slow clients hold its response memory; disconnect them, or raise --response-memory-bytes",
+        Micros::from_millis(own.response_wait_ms)
+    );
+    (own.response_wait_ms >= RESPONSE_WAIT_MS).then_some((Kind::ResponseMemory, text))
 }
 
 fn backup(own: &Observation) -> Option<Finding> {

@@ -69,6 +69,7 @@ pub struct ResponseMemory {
     /// The connections with responses that wait for each pool.
     queued: ByPool<BTreeSet<u64>>,
     waiting: usize,
+    longest_delay: Ticks,
     actions: Vec<(ResponseId, ResponseAction)>,
     /// The last number assigned as a response ID or queue position.
     last: u64,
@@ -81,6 +82,8 @@ struct Response {
     is_watch: bool,
     /// How long it has waited for its client without progress.
     idle: Ticks,
+    /// How long it has waited for large responses of other connections.
+    delayed: Ticks,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -134,6 +137,7 @@ impl ResponseMemory {
             active_connections: 0,
             queued: ByPool::default(),
             waiting: 0,
+            longest_delay: Ticks(0),
             actions: Vec::new(),
             last: 0,
         }
@@ -151,11 +155,19 @@ impl ResponseMemory {
         self.waiting
     }
 
+    /// Returns the longest time for which a response had waited only for other connections, at the
+    /// last tick.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn longest_delay(&self) -> Ticks {
+        self.longest_delay
+    }
+
     /// Registers a response that holds nothing yet.
     pub fn open(&mut self, connection: u64) -> ResponseId {
         self.last += 1;
-        let (state, idle) = (State::Holds(0), Ticks(0));
-        let response = Response { connection, state, is_watch: false, idle };
+        let (state, idle, delayed) = (State::Holds(0), Ticks(0), Ticks(0));
+        let response = Response { connection, state, is_watch: false, idle, delayed };
         self.responses.insert(ResponseId(self.last), response);
         self.connections.entry(connection).or_default().responses += 1;
         ResponseId(self.last)
@@ -240,6 +252,7 @@ impl ResponseMemory {
             .collect();
         self.connections.values_mut().for_each(|connection| connection.has_progressed = false);
         let mut overdue = Vec::new();
+        self.longest_delay = Ticks(0);
         for (id, response) in &mut self.responses {
             let is_idle = match response.state {
                 State::Holds(_) => is_stalled(*id),
@@ -247,6 +260,11 @@ impl ResponseMemory {
                 State::Canceled(_) => false,
             };
             response.idle = Ticks(if is_idle { response.idle.0 + elapsed.0 } else { 0 });
+            let is_delayed = matches!(response.state, State::Waits(bytes, _) if bytes > small)
+                && !stuck.contains(&response.connection)
+                && self.connections[&response.connection].held.large == 0;
+            response.delayed = Ticks(if is_delayed { response.delayed.0 + elapsed.0 } else { 0 });
+            self.longest_delay = self.longest_delay.max(response.delayed);
             if response.idle >= stall_timeout {
                 overdue.push(*id);
             }

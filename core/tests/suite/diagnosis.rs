@@ -85,6 +85,7 @@ fn sentences() {
     case("a blocked request log", 1, &[1], |it| {
         (it.0[0].log_wait_ms, it.0[0].logs_writes) = (4000, true);
     });
+    case("a delayed response", 1, &[1], |it| it.0[0].response_wait_ms = 3000);
     case("a hung consensus thread", 3, &[2], |it| it.0[1].age_ms = 5000);
     case("a snapshot explains lag and a busy link", 3, &[1], |it| {
         it.0[2].snapshot = Some("receiving a snapshot".into());

@@ -169,6 +169,7 @@ async fn a_lease_list_waits_for_the_memory_of_unread_ones() {
     let waits = || member.get("/metrics").1.contains("quorate_responses_waiting 1\n");
     wait("the third list to wait", || waits().then_some(()));
     client.lease.lease_leases(LeaseLeasesRequest {}).await.expect("a small list does not wait");
+    crate::ctl_status::wait_for_status(&member, 8, "slow clients hold its response memory");
     drop(unread);
     assert_eq!(third.next::<LeaseTimeToLiveResponse>().await.unwrap().keys.len(), 4);
 }

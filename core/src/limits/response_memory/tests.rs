@@ -172,3 +172,18 @@ fn watch_streams_exceed_a_full_pool_by_a_quarter() {
     streams.into_iter().for_each(|id| memory.close(id));
     assert_eq!((memory.reserved(), memory.watch_bytes), (400, 0));
 }
+
+#[test]
+fn only_a_wait_for_other_connections_counts_as_a_delay() {
+    let mut memory = new_memory();
+    let held = hold(&mut memory, 1, 400);
+    wait(&mut memory, 1, 100);
+    stall(&mut memory, 2);
+    assert_eq!(memory.longest_delay(), Ticks(0));
+    wait(&mut memory, 2, 100);
+    stall(&mut memory, 1);
+    assert_eq!(memory.longest_delay(), SECOND);
+    memory.close(held);
+    stall(&mut memory, 1);
+    assert_eq!(memory.longest_delay(), Ticks(0));
+}

@@ -113,6 +113,7 @@ impl ClusterView {
         self.is_requested.store(false, Ordering::Relaxed);
         let fsync = Duration::from_nanos(self.last_fsync.load(Ordering::Relaxed));
         let ([data, wal], in_use) = member.space.usage();
+        let response_wait = member.responses.longest_delay();
         let (snapshot, store) = (member.snapshot_progress.describe_briefly(), member.try_store());
         let mut state = self.state.lock();
         if let Some(store) = store {
@@ -132,6 +133,7 @@ impl ClusterView {
             snapshot,
             log_wait_ms: logging::outputs::write_wait().as_millis() as u64,
             logs_writes: !matches!(member.log_requests, LogRequests::None),
+            response_wait_ms: response_wait.as_millis() as u64,
             alarms: state.alarms.clone(),
             backup: state.backup,
             client_certificate_seconds: client,

@@ -16,6 +16,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_common::clock::TICK;
 use quorate_common::logging::throttle::Throttle;
 use quorate_common::metrics::values::Counter;
 use quorate_common::net::remote::Remote;
@@ -106,6 +107,11 @@ impl Responses {
     pub fn usage(&self) -> (usize, usize) {
         let memory = &self.state.lock().memory;
         (memory.reserved(), memory.waiting())
+    }
+
+    /// See [`ResponseMemory::longest_delay`].
+    pub fn longest_delay(&self) -> Duration {
+        TICK * self.state.lock().memory.longest_delay().0 as u32
     }
 
     /// Registers a response that holds nothing yet.
