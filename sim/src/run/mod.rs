@@ -5,8 +5,6 @@ mod outcome;
 #[cfg(not(target_family = "wasm"))]
 pub mod small_worlds;
 pub mod startup;
-#[cfg(test)]
-mod tests;
 pub mod world;
 
 use std::fmt;

@@ -1,9 +1,11 @@
-//! Earlier generators keep their plans.
+//! Earlier generators keep their plans, and a drawn window lets a follower catch up.
 
 use std::process::Command;
 
-use quorate_sim::plan::generator::Generator;
+use quorate_sim::base::time::MILLI;
+use quorate_sim::plan::generator::{Generator, min_window};
 use quorate_sim::plan::text::Format;
+use quorate_sim::run::{Engine, simulate};
 
 /// The hashes are those of `plan --format 3` in release 0.4.0.
 #[test]
@@ -38,5 +40,28 @@ fn format_2_selects_generator_0_4_unless_one_is_named() {
         let [plan, note] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         assert_eq!(plan, generator.plan(seed, None).text(Format::V2), "{flags}");
         assert_eq!(note.contains("--generator 0.4"), has_note, "{flags}: {note}");
+    }
+}
+
+/// A seed whose leader appends on every tick, with one append in flight at a time.
+const BUSY_SEED: u64 = 4_675_847_645_047;
+
+#[test]
+fn min_window_suffices_on_the_slowest_links_but_a_third_does_not() {
+    let mut plan = Generator::Format2.plan(BUSY_SEED, None);
+    plan.faults.clear();
+    let it = &mut plan.settings;
+    assert_eq!((it.max_inflight_appends, it.max_inflight_bytes), (1, min_window(it)));
+    (it.latency, it.jitter, it.fsync_latency) = (3 * MILLI, 6 * MILLI, 4 * MILLI);
+    for members in [3, 5] {
+        let verdict = |divisor| {
+            let mut plan = plan.clone();
+            plan.settings.members = members;
+            plan.settings.max_inflight_bytes = min_window(&plan.settings) / divisor;
+            simulate(plan, Engine::Raw, None, None).verdict
+        };
+        assert_eq!(verdict(1), Ok(()));
+        let narrow = verdict(3).unwrap_err();
+        assert!(format!("{narrow:?}").contains("does not catch up"), "{narrow:?}");
     }
 }

@@ -45,6 +45,7 @@ impl PlanBuilder {
 }
 
 /// Returns a window for the commands of one round trip, plus one.
+#[must_use]
 pub fn min_window(settings: &Settings) -> u64 {
     // A sync may wait for that of a new segment.
     let round_trip = 2 * settings.latency + settings.jitter + 2 * settings.fsync_latency;

@@ -27,7 +27,7 @@ mod availability;
 mod backend_replacement;
 mod bad_disks;
 mod bootstrap_crashes;
-pub(crate) mod catch_up;
+mod catch_up;
 mod concurrent_changes;
 mod connections;
 mod continuous_backup;
@@ -84,6 +84,8 @@ mod watch;
 
 use quorate_core::random::Random;
 
+#[doc(hidden)]
+pub use self::catch_up::min_window;
 use crate::base::bug::Bug;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND, TICK};
