@@ -389,7 +389,10 @@ pub fn wait_within<T>(limit: Duration, what: &str, mut poll: impl FnMut() -> Opt
             return response;
         }
         assert!(begin.elapsed() < limit, "waited too long for {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        // Most polls read a whole log or start a process, so long waits poll less often.
+        std::thread::sleep(
+            Duration::from_millis(5) + begin.elapsed().min(Duration::from_secs(1)) / 25,
+        );
     }
 }
 
