@@ -249,7 +249,8 @@ impl Space {
 
     /// Merges new tables before fjall would merge them with cold data.
     pub fn merge_early(&self) -> Result<(), StorageError> {
-        self.tables.merge_early(EarlyMerge::SMALLEST)
+        let disk = self.disks.measure(&self.tables, MEASUREMENT_TTL).data;
+        self.tables.merge_early(EarlyMerge::SMALLEST, disk)
     }
 
     /// Waits for a running merge, and rejects later ones.

@@ -28,6 +28,7 @@ use fjall::{AbstractTree, Keyspace, SeqNo};
 use lsm_tree::{AnyTree, Table};
 use quorate_common::clock::TICK;
 use quorate_core::maintenance::EarlyMerge;
+use quorate_core::router::DiskSpace;
 
 use super::StorageError;
 use super::check::TABLES;
@@ -70,12 +71,14 @@ impl Tables {
         self.merge_all().inspect_err(|error| self.handle_failure(error, &mut closed))
     }
 
-    /// Runs one step of an early merge, if one is due.
-    pub fn merge_early(&self, smallest: EarlyMerge) -> Result<(), StorageError> {
+    /// Runs one step of an early merge, if one is due and `disk` has space for it.
+    pub fn merge_early(&self, smallest: EarlyMerge, disk: DiskSpace) -> Result<(), StorageError> {
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(merge) = smallest.plan(self.bytes(), &self.new_tables()) else { return Ok(()) };
         wait_for_free_descriptors(&self.path);
-        if closed.is_some() || self.is_merging() {
+        // The first one may rewrite every table. The space of earlier merges may not be free yet.
+        let has_space = DiskSpace { merging: 0, ..disk }.left(self.bytes()) > 0;
+        if closed.is_some() || self.is_merging() || !has_space {
             return Ok(());
         }
         let strategy = Leveled::default()
@@ -83,9 +86,11 @@ impl Tables {
             .with_table_target_size(merge.table_bytes);
         // Reads use the latest version, so none needs a superseded row.
         let merged = self.rows.tree.compact(Arc::new(strategy), SeqNo::MAX);
-        merged
-            .map_err(|error| fjall::Error::from(error).into())
-            .inspect_err(|error| self.handle_failure(error, &mut closed))
+        merged.map_err(|error| {
+            let error = fjall::Error::from(error).into();
+            self.handle_failure(&error, &mut closed);
+            closed.clone().map_or(error, StorageError::Failed)
+        })
     }
 
     /// Returns the sizes of the unmerged tables, newest first.
