@@ -15,6 +15,8 @@ fn fleet_sends_every_heartbeat_once_the_store_is_filled() {
     };
     assert!(fleet(&[], 1).contains("--fill"));
     fleet(&["--fill", "--nodes=7", "--objects=150"], 0);
-    let output = fleet(&["--rate=30", "--seconds=1"], 0);
-    assert!(output.contains("writes 30 ") && output.contains("lists 1 "), "{output}");
+    assert_eq!(member.post("/v3/kv/compaction", r#"{"revision":3}"#).0, 200);
+    let output = fleet(&["--rate=3", "--seconds=10"], 0);
+    assert!(output.contains("writes 30 ") && output.contains("lists 10 "), "{output}");
+    assert!(fleet(&["--endpoints=https://localhost:1"], 2).contains("does not support TLS"));
 }

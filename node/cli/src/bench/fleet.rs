@@ -5,6 +5,7 @@
 //! every second, and compacts after every tenth list. Any failed request ends the run.
 
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -47,7 +48,7 @@ const PUTS_PER_TXN: usize = 100;
 #[derive(Args)]
 pub struct Fleet {
     /// Comma-separated server endpoints: `host:port` or `http://host:port`.
-    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379", value_parser = authority)]
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379", value_parser = plaintext)]
     endpoints: Vec<String>,
     /// Create the keys and exit. Run this first.
     #[arg(long)]
@@ -59,10 +60,10 @@ pub struct Fleet {
     #[arg(long, default_value_t = 100_000, requires = "fill")]
     objects: u32,
     /// Heartbeats per second.
-    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 1000, conflicts_with = "fill", value_parser = value_parser!(u64).range(1..=1_000_000))]
     rate: u64,
     /// Duration of the load.
-    #[arg(long, default_value_t = 300, value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 300, conflicts_with = "fill", value_parser = value_parser!(u64).range(1..=1_000_000))]
     seconds: u64,
 }
 
@@ -101,8 +102,12 @@ impl Fleet {
             return Err("the store has no nodes: run `quorate bench fleet --fill` first".to_owned());
         }
         let revision = nodes.header.unwrap_or_default().revision;
+        let start = |connection: Connection| async move {
+            let uri = connection.uri().clone();
+            watch(connection).await.map_err(|error| format!("{uri} failed: {error}"))
+        };
         let mut watchers: JoinSet<_> =
-            connections.iter().map(|it| watch(it.with_method(WATCH))).collect();
+            connections.iter().map(|it| start(it.with_method(WATCH))).collect();
         let load = async {
             tokio::try_join!(
                 self.write(connections, &nodes.kvs),
@@ -113,7 +118,7 @@ impl Fleet {
             tallies = load => tallies?,
             Some(ended) = watchers.join_next() => {
                 let Err(error) = ended.expect("a watcher does not panic");
-                return Err(format!("a watch failed: {error}"));
+                return Err(error);
             }
         };
         for (name, Tally { latencies, .. }) in [("writes", writes), ("lists", lists)] {
@@ -159,7 +164,13 @@ impl Fleet {
             let current = page.header.unwrap_or_default().revision;
             if second.is_multiple_of(LISTS_PER_COMPACTION) && current > revision {
                 let request = CompactionRequest { revision, physical: false };
-                call::<CompactionResponse>(&mut connection.with_method(COMPACT), &request).await?;
+                let mut compactor = connection.with_method(COMPACT);
+                // The server or another client may have compacted already.
+                if let Err(error) = call::<CompactionResponse>(&mut compactor, &request).await
+                    && !error.contains("has been compacted")
+                {
+                    return Err(error);
+                }
                 revision = current;
             }
         }
@@ -187,7 +198,9 @@ async fn heartbeat(
     };
     let response: TxnResponse = call(connection, &txn).await?;
     node.mod_revision = response.header.unwrap_or_default().revision;
-    response.succeeded.then_some(()).ok_or_else(|| format!("another client writes to {NODES}/"))
+    response.succeeded.then_some(()).ok_or_else(|| {
+        format!("another client writes to {NODES}/, or the endpoints belong to different clusters")
+    })
 }
 
 /// Reads the events of all heartbeats.
@@ -210,9 +223,17 @@ async fn call<R: Message + Default>(
     request: &impl Message,
 ) -> Result<R, String> {
     let response = tokio::time::timeout(STALL_TIMEOUT, connection.call(frame(request))).await;
-    let response =
-        response.map_err(|_| format!("no response for {} s", STALL_TIMEOUT.as_secs()))?;
-    R::decode(response.map_err(|it| it.to_string())?).map_err(|it| it.to_string())
+    let failed = |error: &dyn Display| format!("{} failed: {error}", connection.uri());
+    let response = response
+        .map_err(|_| failed(&format_args!("no response for {} s", STALL_TIMEOUT.as_secs())))?;
+    R::decode(response.map_err(|it| failed(&it))?).map_err(|it| failed(&it))
+}
+
+fn plaintext(endpoint: &str) -> Result<String, String> {
+    if endpoint.starts_with("https://") {
+        return Err("this load does not support TLS".to_owned());
+    }
+    authority(endpoint)
 }
 
 fn namespace(number: u64) -> String {

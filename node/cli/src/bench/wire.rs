@@ -73,6 +73,11 @@ impl Connection {
         other
     }
 
+    /// Returns the endpoint and the method.
+    pub fn uri(&self) -> &Uri {
+        self.head.uri()
+    }
+
     /// Sends one framed message, and waits for the response.
     pub fn call(&mut self, frame: Bytes) -> impl Future<Output = Result<Bytes, Failure>> {
         self.call_keeping(frame, usize::MAX)
