@@ -221,8 +221,12 @@ impl<'a, S: Source> Search<'_, 'a, S> {
     fn ambiguous(&self, rivals: &[Offer<'a>]) -> RestoreError<S::Error> {
         let (intact, defective): (Vec<&Offer<'a>>, Vec<_>) =
             rivals.iter().partition(|it| self.within_reach(it) == Some(it.state.mark));
-        let defect =
-            defective.last().and_then(|it| self.history.objects.defect(it.state.generation));
+        // A defective copy of an intact state is not the other history.
+        let differs = |it: &&&Offer<'a>| {
+            !intact.iter().any(|other| other.state.mark.is_same_state(it.state.mark))
+        };
+        let other = defective.iter().rfind(differs);
+        let defect = other.and_then(|it| self.history.objects.defect(it.state.generation));
         match (defect, &intact[..]) {
             (Some(defect), [only]) => {
                 RestoreError::OnlyFork(defect.into(), only.state.generation.id())
