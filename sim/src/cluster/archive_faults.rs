@@ -26,7 +26,7 @@ pub struct ArchiveFaults {
     /// The objects that were removed or truncated for good, and when.
     pub lost: BTreeMap<String, Micros>,
     /// Objects on a volume that is not mounted.
-    hidden: Bucket,
+    pub hidden: Bucket,
     /// When the volume was last mounted or unmounted.
     pub remounted: Micros,
     /// The highest index that each member or its copy has uploaded, and the generations so far.

@@ -170,13 +170,16 @@ impl Member {
 
     fn delete(&mut self, cluster: &Cluster, member: usize, name: &str) -> Result<(), String> {
         let position = self.position(name)?;
+        let archiver::Destination { bucket, faults, .. } = &cluster.destination;
+        if faults.hidden.0.contains_key(name) && !bucket.0.contains_key(name) {
+            return Ok(()); // The object stays on the volume that is out of reach.
+        }
         let (earlier, later) = self.generations.split_at_mut(position + 1);
         let generation = &mut earlier[position];
         let Some(index) = generation.objects.remove(name) else { return Ok(()) };
         if generation.completed.is_none() {
             return Ok(());
         }
-        let archiver::Destination { bucket, faults, .. } = &cluster.destination;
         let is_tampered = faults.has_tampered_with(&generation.id);
         if is_tampered && !bucket.has_base(&generation.id) {
             return Ok(());

@@ -20,3 +20,8 @@ fn a_generation_that_retention_has_removed_is_not_missing() {
 fn a_defective_copy_of_the_latest_state_is_not_named_as_another_history() {
     assert_passes(1_185_028_478);
 }
+
+#[test]
+fn a_volume_is_unmounted_between_a_listing_and_its_deletes() {
+    assert_passes(1_185_025_960);
+}
