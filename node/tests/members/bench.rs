@@ -1,22 +1,47 @@
 //! The mixed load of `quorate bench fleet`.
 
-use crate::common::{Server, quorate, run_to_exit};
+use std::thread;
+
+use crate::common::cluster::started;
+use crate::common::{Server, quorate, run_to_exit, wait};
+
+fn fleet(member: &Server, args: &[&str], expected_code: i32) -> String {
+    let mut bench = quorate();
+    bench.args(["bench", "fleet", "--endpoints", &member.client_url]).args(args);
+    let (code, output) = run_to_exit(bench);
+    assert_eq!(code, Some(expected_code), "{output}");
+    output
+}
 
 #[test]
 fn fleet_sends_every_heartbeat_once_the_store_is_filled() {
     let mut member = Server::single();
     member.run();
-    let fleet = |args: &[&str], expected_code| {
-        let mut bench = quorate();
-        bench.args(["bench", "fleet", "--endpoints", &member.client_url]).args(args);
-        let (code, output) = run_to_exit(bench);
-        assert_eq!(code, Some(expected_code), "{output}");
-        output
-    };
-    assert!(fleet(&[], 1).contains("--fill"));
-    fleet(&["--fill", "--nodes=7", "--objects=150"], 0);
+    assert!(fleet(&member, &[], 1).contains("--fill"));
+    fleet(&member, &["--fill", "--nodes=7", "--objects=150"], 0);
     assert_eq!(member.post("/v3/kv/compaction", r#"{"revision":3}"#).0, 200);
-    let output = fleet(&["--rate=3", "--seconds=10"], 0);
+    let output = fleet(&member, &["--rate=3", "--seconds=10"], 0);
     assert!(output.contains("writes 30 ") && output.contains("lists 10 "), "{output}");
-    assert!(fleet(&["--endpoints=https://localhost:1"], 2).contains("does not support TLS"));
+    assert!(
+        fleet(&member, &["--endpoints=https://localhost:1"], 2).contains("does not support TLS")
+    );
+}
+
+#[test]
+fn fleet_retries_the_heartbeats_that_time_out() {
+    let members = started(&[]);
+    fleet(&members[0], &["--fill", "--nodes=7", "--objects=1"], 0);
+    let metrics = || members[0].get("/metrics").1;
+    let has_count = |name: &str, least: f64| {
+        let count = |line: &str| line.strip_prefix(name)?.trim().parse::<f64>().ok();
+        (metrics().lines().find_map(count)? >= least).then_some(())
+    };
+    thread::scope(|scope| {
+        let load = scope.spawn(|| fleet(&members[0], &["--rate=7", "--seconds=8"], 0));
+        wait("a heartbeat", || has_count("etcd_debugging_mvcc_current_revision", 3.0));
+        members[1..].iter().for_each(|member| member.signal("STOP"));
+        wait("a timeout", || has_count("etcd_server_proposals_failed_total", 1.0));
+        members[1..].iter().for_each(|member| member.signal("CONT"));
+        assert!(load.join().unwrap().contains("writes 56 "));
+    });
 }

@@ -2,17 +2,19 @@
 //!
 //! Nodes send heartbeats in turn, each a compare-and-swap of the node's key. Every endpoint has one
 //! connection, with a `prev_kv` watch on those keys. The first also lists a page of cold objects
-//! every second, and compacts after every tenth list. Any failed request ends the run.
+//! every second, and compacts after every tenth list. A request is retried while the server is
+//! unavailable, which counts toward its latency. Any other failure ends the run.
 
 use std::convert::Infallible;
 use std::fmt::Display;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::{Args, value_parser};
 use prost::Message;
 use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{
     CompactionRequest, CompactionResponse, Compare, PutRequest, RangeRequest, RangeResponse,
@@ -20,6 +22,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::KeyValue;
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use super::access::Access;
 use super::load::{STALL_TIMEOUT, Tally};
@@ -43,6 +46,7 @@ const PAGE: i64 = 500;
 const LISTS_PER_COMPACTION: u64 = 10;
 const MAX_WRITERS: usize = 250;
 const PUTS_PER_TXN: usize = 100;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `bench fleet`.
 #[derive(Args)]
@@ -128,7 +132,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Sends all heartbeats. Each node has one writer, so no comparison fails.
+    /// Sends all heartbeats. Each node has one writer, so only the comparison of a retry fails.
     async fn write(&self, connections: &[Connection], nodes: &[KeyValue]) -> Result<Tally, String> {
         let (start, rate, count) = (Instant::now(), self.rate, nodes.len().min(MAX_WRITERS));
         let mut writers = JoinSet::new();
@@ -196,11 +200,19 @@ async fn heartbeat(
         success: vec![put(node.key.clone(), random_value(seed, HEARTBEAT_BYTES))],
         failure: vec![RequestOp { request: Some(Op::RequestRange(get)) }],
     };
-    let response: TxnResponse = call(connection, &txn).await?;
-    node.mod_revision = response.header.unwrap_or_default().revision;
-    response.succeeded.then_some(()).ok_or_else(|| {
-        format!("another client writes to {NODES}/, or the endpoints belong to different clusters")
-    })
+    let (response, is_retry): (TxnResponse, _) = call_with_retries(connection, &txn).await?;
+    node.mod_revision = match response.responses.first().and_then(|it| it.response.as_ref()) {
+        _ if response.succeeded => response.header.unwrap_or_default().revision,
+        Some(OpResponse::ResponseRange(it)) if is_retry && !it.kvs.is_empty() => {
+            it.kvs[0].mod_revision
+        }
+        _ => {
+            return Err(format!(
+                "another client writes to {NODES}/, or the endpoints belong to different clusters"
+            ));
+        }
+    };
+    Ok(())
 }
 
 /// Reads the events of all heartbeats.
@@ -222,11 +234,30 @@ async fn call<R: Message + Default>(
     connection: &mut Connection,
     request: &impl Message,
 ) -> Result<R, String> {
-    let response = tokio::time::timeout(STALL_TIMEOUT, connection.call(frame(request))).await;
+    Ok(call_with_retries(connection, request).await?.0)
+}
+
+/// Also returns whether an earlier attempt may have been applied.
+async fn call_with_retries<R: Message + Default>(
+    connection: &mut Connection,
+    request: &impl Message,
+) -> Result<(R, bool), String> {
+    let attempts = async {
+        let mut is_retry = false;
+        loop {
+            match connection.call(frame(request)).await {
+                Err(failure) if failure.is_unavailable() => sleep(RETRY_INTERVAL).await,
+                result => return result.map(|response| (response, is_retry)),
+            }
+            is_retry = true;
+        }
+    };
+    let result = timeout(STALL_TIMEOUT, attempts).await;
     let failed = |error: &dyn Display| format!("{} failed: {error}", connection.uri());
-    let response = response
-        .map_err(|_| failed(&format_args!("no response for {} s", STALL_TIMEOUT.as_secs())))?;
-    R::decode(response.map_err(|it| failed(&it))?).map_err(|it| failed(&it))
+    let (response, is_retry) = result
+        .map_err(|_| failed(&format_args!("unavailable for {} s", STALL_TIMEOUT.as_secs())))?
+        .map_err(|it| failed(&it))?;
+    Ok((R::decode(response).map_err(|it| failed(&it))?, is_retry))
 }
 
 fn plaintext(endpoint: &str) -> Result<String, String> {

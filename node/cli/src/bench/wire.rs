@@ -216,6 +216,13 @@ pub fn frame(message: &impl Message) -> Bytes {
     frame.freeze()
 }
 
+impl Failure {
+    /// Whether it has gRPC's code `Unavailable`, as etcd's timeouts and leader changes do.
+    pub fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Rejected(text) if text.ends_with("(code 14)"))
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Rejected(text) | Self::Broken(text)) = self;
