@@ -4,6 +4,7 @@ use std::thread;
 
 use crate::common::cluster::started;
 use crate::common::{Server, quorate, run_to_exit, wait};
+use crate::stalled_clients::metric;
 
 fn fleet(member: &Server, args: &[&str], expected_code: i32) -> String {
     let mut bench = quorate();
@@ -31,11 +32,7 @@ fn fleet_sends_every_heartbeat_once_the_store_is_filled() {
 fn fleet_retries_the_heartbeats_that_time_out() {
     let members = started(&[]);
     fleet(&members[0], &["--fill", "--nodes=7", "--objects=1"], 0);
-    let metrics = || members[0].get("/metrics").1;
-    let has_count = |name: &str, least: f64| {
-        let count = |line: &str| line.strip_prefix(name)?.trim().parse::<f64>().ok();
-        (metrics().lines().find_map(count)? >= least).then_some(())
-    };
+    let has_count = |name, least| (metric(&members[0], name) >= least).then_some(());
     thread::scope(|scope| {
         let load = scope.spawn(|| fleet(&members[0], &["--rate=7", "--seconds=8"], 0));
         wait("a heartbeat", || has_count("etcd_debugging_mvcc_current_revision", 3.0));
