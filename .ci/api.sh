@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-RELEASE=2f55ae05
+RELEASE=d2bf8e98
 CHECKER_VERSION=0.51.0
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # Neither the checker nor a release changes, so all checkouts share them.
