@@ -30,7 +30,8 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 static PEER_PORTS: Mutex<[(&str, u16); 3]> = Mutex::new([("a", 27581), ("b", 27583), ("c", 27585)]);
 
 const GROWN: &str = "format-1-6e98bee4/grown.txt";
-const ARCHIVING: &str = "format-2-2f55ae05/archiving.txt";
+/// The releases with continuous backup. Each has a cluster, its archive and their manifest.
+const ARCHIVING: [&str; 2] = ["format-2-2f55ae05", "format-2-d2bf8e98"];
 
 /// One member, and its process while it runs.
 struct Member {
@@ -306,39 +307,48 @@ fn assert_has_format_2_data(member: &Member, manifest: &str) {
     assert!(member.ctl(&["lease", "timetolive", lease, "--keys"]).contains("[app/leased]"));
 }
 
-fn assert_has_archived_data(member: &Member) {
-    assert_has_format_2_data(member, ARCHIVING);
+fn assert_has_archived_data(member: &Member, release: &str) {
+    assert_has_format_2_data(member, &format!("{release}/archiving.txt"));
     assert!(member.ctl(&["user", "get", "alice"]).contains("reader"));
     assert!(member.try_ctl(&["get", "key", "--rev=10"]).unwrap_err().contains("compacted"));
 }
 
 #[test]
-fn an_archiving_cluster_of_2f55ae05_opens_intact_and_accepts_writes() {
-    let (ports, archive) = (PEER_PORTS.lock(), tempfile::tempdir().unwrap());
-    unpack("format-2-2f55ae05/archive.tar.gz", archive.path());
-    let mut members = Member::released_cluster(*ports, "format-2-2f55ae05/archiving");
-    for member in &mut members {
-        member.flags.push(format!("--backup-url={}", archive.path().display()));
-        member.start();
+fn archiving_clusters_open_intact_and_accept_writes() {
+    for release in ARCHIVING {
+        let (ports, archive) = (PEER_PORTS.lock(), tempfile::tempdir().unwrap());
+        unpack(&format!("{release}/archive.tar.gz"), archive.path());
+        let mut members = Member::released_cluster(*ports, &format!("{release}/archiving"));
+        for member in &mut members {
+            member.flags.push(format!("--backup-url={}", archive.path().display()));
+            member.start();
+        }
+        members.iter().for_each(Member::wait_ready);
+        members.iter().for_each(|member| assert_has_archived_data(member, release));
+        members[0].ctl(&["put", "next", "1"]);
     }
-    members.iter().for_each(Member::wait_ready);
-    members.iter().for_each(assert_has_archived_data);
-    members[0].ctl(&["put", "next", "1"]);
 }
 
 #[test]
-fn an_archive_of_2f55ae05_is_verified_exported_and_restored() {
-    let directory = tempfile::tempdir().unwrap();
-    let archive = directory.path().join("archive");
-    unpack("format-2-2f55ae05/archive.tar.gz", &archive);
-    succeed(quorate().args(["utl", "archive", "verify"]).arg(&archive));
-    let restore = |name: &str, flags: &[&str]| {
-        let backup = directory.path().join(name);
-        succeed(quorate().args(["utl", "archive", "export"]).args([&archive, &backup]).args(flags));
-        Member::restored(&backup)
-    };
-    assert_has_archived_data(&restore("latest.db", &[]));
-    assert_has_revision(&restore("compacted.db", &["--revision=10"]), ARCHIVING, 10);
+fn released_archives_are_verified_exported_and_restored() {
+    for release in ARCHIVING {
+        let directory = tempfile::tempdir().unwrap();
+        let archive = directory.path().join("archive");
+        unpack(&format!("{release}/archive.tar.gz"), &archive);
+        succeed(quorate().args(["utl", "archive", "verify"]).arg(&archive));
+        succeed(quorate().args(["utl", "archive", "verify", "--replay"]).arg(&archive));
+        let restore = |name: &str, flags: &[&str]| {
+            let backup = directory.path().join(name);
+            let mut export = quorate();
+            succeed(
+                export.args(["utl", "archive", "export"]).args([&archive, &backup]).args(flags),
+            );
+            Member::restored(&backup)
+        };
+        assert_has_archived_data(&restore("latest.db", &[]), release);
+        let manifest = format!("{release}/archiving.txt");
+        assert_has_revision(&restore("compacted.db", &["--revision=10"]), &manifest, 10);
+    }
 }
 
 #[test]
