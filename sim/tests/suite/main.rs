@@ -1,9 +1,9 @@
-//! The simulator's integration tests, in one binary so that they are linked once.
+//! The simulator's integration tests, in one binary so that they are linked once. The sweeps and
+//! the regression plans are in `../simulations`.
 //!
 //! ```text
 //! guard         this build really simulates
-//! raw, mad      many seeds pass on each engine
-//! regressions   stored plans pass, and still reach their scenario
+//! scenarios     generated plans reach what they target
 //! determinism   runs are identical across processes and thread counts
 //! plans, fuzz   the text format of plans
 //! generators    earlier generators keep their plans
@@ -41,14 +41,12 @@ mod guard;
 mod layers;
 mod links;
 mod locks;
-mod mad;
 mod notation;
 mod page;
 mod plans;
-mod raw;
 mod reads;
-mod regressions;
 mod replay;
+mod scenarios;
 mod shrinking;
 mod slow_links;
 mod startup;

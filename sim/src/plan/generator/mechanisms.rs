@@ -3,7 +3,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{FaultKind, Limit, Plan, Settings};
+use crate::plan::types::{FaultKind, Limit, Plan, Setting, Settings};
 
 /// Everything that the server cannot turn off. A new mechanism is off in plan files, and on here.
 pub(super) const SERVER: Settings = Settings {
@@ -12,6 +12,18 @@ pub(super) const SERVER: Settings = Settings {
     retained_records: true,
     ..Settings::DEFAULT
 };
+
+/// The groups of settings that describe the test, and not the members.
+const OF_THE_TEST: [&str; 4] = ["Background faults", "Clients", "Operators", "Further checks"];
+
+/// The other settings that a real cluster can have at zero or off.
+const OPTIONAL: &str = "spare_machines bootstrap old_release_member old_release_count \
+    base_level_count feature_rollbacks small_worlds max_election_timeout \
+    snapshot_catchup_entries auto_compaction_retention corrupt_check_interval jitter bandwidth \
+    undialable_member dead_peer_urls";
+
+/// The mechanisms under which no message is duplicated or reordered.
+const STREAMS: [&str; 2] = ["bulk_fragments", "peer_streams"];
 
 /// The share of seeds that turn off mechanisms, per million.
 const SWITCHED_PPM: u32 = 50_000;
@@ -44,7 +56,39 @@ fn is_on(seed: u64, mechanism: &str) -> bool {
     !rng.happens(SWITCHED_PPM) || rng.named(mechanism).below(2) == 0
 }
 
+/// A new setting is a mechanism until it is listed as optional.
+fn mechanisms() -> impl Iterator<Item = &'static Setting> {
+    Settings::ALL.iter().filter(|it| {
+        !OF_THE_TEST.contains(&it.group) && !OPTIONAL.split(' ').any(|name| name == it.field)
+    })
+}
+
+fn is_off(mechanism: &Setting, settings: &Settings) -> bool {
+    ["off", "0", "0s"].contains(&(mechanism.print)(settings).as_str())
+}
+
 impl Plan {
+    /// Turns on every mechanism of the server, and keeps the plan's sizes and timings. A plan that
+    /// duplicates or reorders messages keeps its network, because streams do neither.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_server_mechanisms(mut self) -> Self {
+        let is_unordered = self.has_unordered_network();
+        for mechanism in mechanisms() {
+            let is_exempt = is_unordered && STREAMS.contains(&mechanism.field);
+            if is_off(mechanism, &self.settings) && !is_exempt {
+                (mechanism.parse)(&mut self.settings, &(mechanism.print)(&SERVER))
+                    .expect("a setting accepts the server's value");
+            }
+        }
+        self
+    }
+
+    fn has_unordered_network(&self) -> bool {
+        let mut faults = self.faults.iter().map(|fault| fault.what.action());
+        faults.any(|it| matches!(it, FaultKind::Duplicate(..) | FaultKind::Reorder(..)))
+    }
+
     /// Turns off pre-vote or the quorum check, unless a check of the plan needs them.
     pub(super) fn with_raft_switches(mut self) -> Self {
         let it = &mut self.settings;
@@ -68,10 +112,9 @@ impl Plan {
     /// Keeps a network that drops, duplicates and reorders in some plans, because Raft must
     /// tolerate that. Most of those differ from the server anyway.
     pub(super) fn with_streams(mut self) -> Self {
-        let (it, mut faults) = (&mut self.settings, self.faults.iter().map(|fault| &fault.what));
+        let is_unordered = self.has_unordered_network();
+        let it = &mut self.settings;
         let rng = Fate::new(it.seed, "streams");
-        let is_unordered =
-            faults.any(|it| matches!(it, FaultKind::Duplicate(..) | FaultKind::Reorder(..)));
         let has_older = it.old_release_member + it.old_release_count + it.base_level_count > 0;
         // These plans test Raft's own pacing, which serves older peers.
         let is_paced_by_raft = it.bandwidth > 0 || it.latency > 100 * MILLI;
@@ -103,27 +146,20 @@ mod tests {
     use super::*;
     use crate::base::bug::Bug;
     use crate::plan::generator::Generator;
-    use crate::plan::types::Setting;
-
-    /// The groups of settings that describe the test, and not the members.
-    const OF_THE_TEST: [&str; 4] = ["Background faults", "Clients", "Operators", "Further checks"];
-    /// The other settings that a real cluster can have at zero or off.
-    const OPTIONAL: &str = "spare_machines bootstrap old_release_member old_release_count \
-        base_level_count feature_rollbacks small_worlds max_election_timeout \
-        snapshot_catchup_entries auto_compaction_retention corrupt_check_interval jitter bandwidth \
-        undialable_member dead_peer_urls";
-
-    /// A new setting is a mechanism until it is listed above.
-    fn mechanisms() -> impl Iterator<Item = &'static Setting> {
-        Settings::ALL.iter().filter(|it| {
-            !OF_THE_TEST.contains(&it.reference.0)
-                && !OPTIONAL.split(' ').any(|name| name == it.field)
-        })
-    }
 
     fn turned_off(settings: &Settings) -> Vec<&'static str> {
-        let is_off = |it: &&Setting| ["off", "0", "0s"].contains(&(it.print)(settings).as_str());
-        mechanisms().filter(is_off).map(|it| it.field).collect()
+        mechanisms().filter(|it| is_off(it, settings)).map(|it| it.field).collect()
+    }
+
+    #[test]
+    fn a_plan_gets_every_mechanism_unless_it_needs_an_unordered_network() {
+        let with = |lines| {
+            let plan: Plan = format!("quorate plan 2\nduration 1s\n{lines}").parse().unwrap();
+            assert!(turned_off(&plan.settings).len() > 5);
+            turned_off(&plan.with_server_mechanisms().settings)
+        };
+        assert_eq!(with(""), [""; 0]);
+        assert_eq!(with("fault 1 at 0s for 1s duplicate all 500000"), STREAMS);
     }
 
     #[test]

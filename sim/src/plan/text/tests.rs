@@ -18,11 +18,11 @@ fn page() -> String {
 fn the_reference_has_the_current_settings() {
     let page = page();
     let mut expected = page.split_once(MARKER).unwrap().0.to_owned() + MARKER;
-    for group in Settings::ALL.chunk_by(|a, b| a.reference.0 == b.reference.0) {
+    for group in Settings::ALL.chunk_by(|a, b| a.group == b.group) {
         let head = "| Setting and default | Values | Meaning |\n|---|---|---|";
-        writeln!(expected, "\n### {}\n\n{head}", group[0].reference.0).unwrap();
+        writeln!(expected, "\n### {}\n\n{head}", group[0].group).unwrap();
         for setting in group {
-            let (line, (_, about, values)) = (setting.line(&Settings::DEFAULT), setting.reference);
+            let (line, (about, values)) = (setting.line(&Settings::DEFAULT), setting.reference);
             writeln!(expected, "| `{line}` | {} |{about} |", values()).unwrap();
         }
     }

@@ -17,9 +17,11 @@ use crate::base::time::{MILLI, Micros, SECOND, TICK};
 /// Describes one field of [`Settings`], for code that treats all of them alike.
 pub(crate) struct Setting {
     pub field: &'static str,
-    /// Its heading, description and valid values in the reference page.
+    /// Its heading in the reference page.
+    pub group: &'static str,
+    /// Its description and valid values there.
     #[cfg(test)]
-    pub reference: (&'static str, &'static str, fn() -> String),
+    pub reference: (&'static str, fn() -> String),
     pub print: fn(&Settings) -> String,
     pub parse: fn(&mut Settings, &str) -> Result<(), String>,
     pub is_equal: fn(&Settings, &Settings) -> bool,
@@ -53,8 +55,9 @@ macro_rules! settings {
 
             pub(crate) const ALL: &[Setting] = &[$($(Setting {
                 field: stringify!($field),
+                group: $heading,
                 #[cfg(test)]
-                reference: ($heading, concat!($($doc),+), || $domain.describe()),
+                reference: (concat!($($doc),+), || $domain.describe()),
                 print: |settings| $domain.print(settings.$field),
                 parse: |settings, word| $domain.parse(word).map(|value| settings.$field = value),
                 is_equal: |a, b| a.$field == b.$field,

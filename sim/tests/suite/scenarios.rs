@@ -1,45 +1,10 @@
-//! A thousand runs on the raw engine, a plain event queue. A failure prints its replay command.
+//! Generated plans reach the scenarios that they target.
 
 use std::collections::BTreeSet;
 
 use quorate_sim::base::counters::Counter;
-use quorate_sim::plan::types::FaultKind;
-use quorate_sim::plan::types::Plan;
-use quorate_sim::report::summary::assert_all_held;
+use quorate_sim::plan::types::{FaultKind, Plan};
 use quorate_sim::run::{Engine, simulate};
-use quorate_sim::search::sweep::Sweep;
-
-/// An invariant checks the cause of each, which proves little unless they are frequent.
-const DEGRADATIONS: [Counter; 11] = [
-    Counter::ArchiveGaps,
-    Counter::ArchiveOverflows,
-    Counter::BasesAbandoned,
-    Counter::ResponsesDelayed,
-    Counter::ResponsesCanceled,
-    Counter::ResponsesUnpinned,
-    Counter::EventsAcrossCompactions,
-    Counter::AppendsPaused,
-    Counter::SlowDiskTransfers,
-    Counter::FullDiskTransfers,
-    Counter::StallTransfers,
-];
-
-#[test]
-fn a_thousand_seeds_pass_and_cover_every_counter_and_field() {
-    let tally = Sweep::new(1..1001, Engine::Raw).run(|| {});
-    assert_all_held(&tally);
-    let missing = tally.counters.missing();
-    let names: Vec<&str> = missing.iter().map(|counter| counter.name()).collect();
-    assert!(names.is_empty(), "never happened in {} runs: {}", tally.runs, names.join(", "));
-    for counter in DEGRADATIONS {
-        let runs = tally.counters.runs_with(counter);
-        assert!(runs >= 20, "{}: in {runs} runs", counter.name());
-    }
-    let overlaps = tally.counters.overlaps();
-    assert_eq!(overlaps.missing(), [], "{overlaps}");
-    let unset: Vec<String> = tally.fields.unset().collect();
-    assert!(unset.is_empty(), "no plan has set {}", unset.join(", "));
-}
 
 type PlanFilter = fn(&Plan) -> bool;
 
