@@ -9,6 +9,7 @@
 //!
 //! The API consists of JSON requests and responses ([`Playground::ask`]). The browser passes them
 //! through WebAssembly memory (`wasm.rs`); tests call it directly.
+#![cfg(feature = "simulator")]
 
 mod golden;
 mod lessons;

@@ -75,7 +75,7 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
     let library = json!({
         "plans": read_files(&options.traces, "plan")?,
         "transcripts": read_files(&options.traces, "trace")?,
-    "handlers": handlers::excerpts()?,
+        "handlers": handlers::excerpts()?,
     });
     // Insert the data last, so that no placeholder is replaced inside it.
     let page = PAGE
