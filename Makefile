@@ -13,14 +13,18 @@ ENGINE ?= madsim
 # Selecting the whole workspace gives every target the same features, so they share compiled artifacts.
 WORKSPACE = --workspace $(if $(FEATURES),--features $(FEATURES))
 BUILT = $(or $(CARGO_TARGET_DIR),target)/debug
-RUN = cargo run $(if $(FEATURES),--features $(FEATURES))
-BUGS = $(RUN) -q --bin quorate-bugs --
+RUN = run $(if $(FEATURES),--features $(FEATURES))
+BUGS = cargo $(RUN) -q --bin quorate-bugs --
+# Takes the name of a build and a cargo command. It announces the wait, if there is anything to compile.
+BUILD = .cargo/build.sh
 
-# The debug profile already optimizes the simulator. For long searches, RELEASE=1 is faster and PGO=1 fastest.
-BY_CARGO = $(if $(RELEASE),cargo run --release -p quorate-sim,$(RUN) --bin quorate-sim) --
-UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BY_CARGO))
+# The debug profile optimizes the simulator, except for a replay or a shrink, which would wait longer for the
+# compiler than they run. For long searches, RELEASE=1 is faster and PGO=1 fastest.
+SIMULATOR_BUILD = simulator
+SIMULATOR_RUN = $(if $(RELEASE),release run --release -p quorate-sim,$(SIMULATOR_BUILD) $(RUN) --bin quorate-sim) --
+UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BUILD) $(SIMULATOR_RUN))
 # A run with a planted bug (BUG=name) uses a copy of the source that contains all bugs.
-PLANTED = $(BUGS) $(BY_CARGO)
+PLANTED = $(BUGS) build $(SIMULATOR_RUN)
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
 # Quotes a file name that has spaces. In others, the shell expands `~`.
 path = $(if $(word 2,$1),"$1",$1)
@@ -29,10 +33,10 @@ SOURCE = $(if $(PLAN),--plan $(call path,$(PLAN)),--seed $(SEED)) $(GENERATE)
 SAVE = $(if $(OUT),--out $(call path,$(OUT)))
 WRITE_FORMAT = $(if $(FORMAT),--format $(FORMAT))
 
-.PHONY: help run play exercise quick test check api fix traces sim mutants startup exhaust shrink sweep explore experiment chaos bugs fuzz coverage bench counts torment upgrade kubernetes dist
+.PHONY: help run play exercise quick test test-long check api fix traces sim mutants startup exhaust shrink sweep explore experiment chaos bugs fuzz coverage bench build-times counts torment upgrade kubernetes dist
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-11s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
 run: ## Start three members, demonstrate a failover, and keep running (ONCE=1 BASE_PORT=2379 RELEASE=1)
 	@node/scripts/show.sh
@@ -44,18 +48,22 @@ exercise: ## Write one function of Raft in exercises/N, and have the simulator g
 	@$(BUGS) exercise "$(N)" exercises $(WORKSPACE)
 
 quick: ## Test the core and the golden traces, and simulate seeds on both engines
-	cargo test -q $(WORKSPACE) --exclude quorate-sim --test suite
-	$(BY_CARGO) sweep --seeds 1..101 --engine raw
-	$(BY_CARGO) sweep --seeds 101..121 --engine madsim
+	$(BUILD) tests test -q $(WORKSPACE) --exclude quorate-sim --test suite
+	$(BUILD) $(SIMULATOR_RUN) sweep --seeds 1..101 --engine raw
+	$(BUILD) $(SIMULATOR_RUN) sweep --seeds 101..121 --engine madsim
 
-test: ## Run all tests, including the simulations (FEATURES=package/feature)
-	.ci/test.sh cargo test $(WORKSPACE)
+test: ## Run the seeded simulations, then all other tests (QUORATE_SIM_SEEDS=0..100 FEATURES=package/feature)
+	@$(BUILD) simulator test $(WORKSPACE) --test simulations
+	@.ci/test.sh $(BUILD) tests test $(WORKSPACE) -- --skip simulations::
+
+test-long: ## Run the long versions of the tests that wait or repeat (FEATURES=package/feature)
+	@.ci/test.sh $(BUILD) tests test $(WORKSPACE) --tests -- --ignored _at_length
 
 check: ## Check formatting, lints, documentation links and planted bugs (FEATURES=package/feature)
 	@docs/check.sh
 	$(BUGS) check
 	cargo fmt --all --check
-	cargo clippy $(WORKSPACE) --all-targets --locked -- -D warnings
+	$(BUILD) checks clippy $(WORKSPACE) --all-targets --locked -- -D warnings
 	RUSTDOCFLAGS="$(RUSTDOCFLAGS) --cfg madsim -D warnings -A rustdoc::private_intra_doc_links" \
 	  cargo doc $(WORKSPACE) --no-deps --locked --document-private-items
 	@! grep -rnE --include='*.rs' --exclude=tests.rs '(^|[^[:alnum:]_:])(std::|extern crate std)' core/src core/raft/src \
@@ -66,21 +74,25 @@ api: ## Check that the public Rust items of the last release still work
 	@.ci/api.sh
 
 fix: ## Apply clippy's fixes and format the source
+	@$(BUILD) checks
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 traces: ## Regenerate the golden traces and the reference of plan settings; review the diff like code
-	INSTA_UPDATE=always cargo test $(WORKSPACE) --exclude quorate-sim --test suite traces::
-	INSTA_UPDATE=always cargo test $(WORKSPACE) --lib the_reference_has_the_current_settings
+	INSTA_UPDATE=always $(BUILD) tests test $(WORKSPACE) --exclude quorate-sim --test suite traces::
+	INSTA_UPDATE=always $(BUILD) tests test $(WORKSPACE) --lib the_reference_has_the_current_settings
 
 mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
+	@$(BUILD) instrumented
 	cargo run -q -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
 
+sim: SIMULATOR_BUILD = replay
 sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name PLAN=file HTML=out.html WORLD=name)
 	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(HTML))
 
+shrink: SIMULATOR_BUILD = shrink
 shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name OUT=file FORMAT=2|3)
-	$(SIMULATE) shrink $(SOURCE) $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
+	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
 
 startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file; BUG=name OUT=file)
 	$(SIMULATE) startup $(if $(BUG),--bug $(BUG)) $(SAVE) \
@@ -105,7 +117,7 @@ experiment: ## Measure a plan over a grid of settings, as CSV and SVG (NAME=figu
 unexport CMD
 chaos: export QUORATE_CHAOS_COMMAND := $(value CMD)
 chaos: ## Run any etcd application against a simulated cluster with faults (CMD='...' SEEDS=1..11 FAULT_SECONDS=20 TIMEOUT=80 BASE_PORT=n)
-	cargo build $(WORKSPACE) --bin quorate-chaos
+	$(BUILD) simulator build $(WORKSPACE) --bin quorate-chaos
 	@unset MAKEFLAGS MAKELEVEL; exec $(BUILT)/quorate-chaos --out $(call path,$(or $(OUT),$(dir $(BUILT))timelines)) \
 	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seeds $(SEED))) \
 	  $(if $(FAULT_SECONDS),--fault-seconds $(FAULT_SECONDS)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) \
@@ -126,9 +138,12 @@ coverage: ## Run many seeds, and list the lines of the core that none has reache
 bench: ## Benchmark against etcd (QUICK=1: about ten minutes; ONLY=parts; ETCD=binary; GROWTH=1: growth curves; GB=16: one large store; PGO=1)
 	@$(if $(PGO),QUORATE=$$(.cargo/pgo.sh quorate) && export QUORATE && )node/scripts/$(if $(GROWTH),growth,$(if $(GB),capacity,bench)).sh
 
+build-times: ## Measure the CPU time of each first result in a fresh clone (ONLY="run replay play edit test" COMMIT=HEAD)
+	@ONLY="$(ONLY)" COMMIT="$(COMMIT)" .ci/build-times.sh
+
 # In the debug build, which counts allocations. With QUORATE=program SIMULATOR=program nothing is built.
 counts: ## Check allocations, system calls, messages and instructions per operation (RECORD=1 updates the bounds)
-	$(if $(QUORATE),,cargo build -q --workspace --bin quorate --bin quorate-sim)
+	$(if $(QUORATE),,$(BUILD) server build -q --workspace --bin quorate --bin quorate-sim)
 	@QUORATE="$(or $(QUORATE),$(BUILT)/quorate)" SIMULATOR="$(or $(SIMULATOR),$(BUILT)/quorate-sim)" node/scripts/counts.sh
 
 upgrade: ## Test a rolling upgrade from each earlier release under load (OLD=binary)
@@ -143,6 +158,6 @@ dist: ## Build a release archive and a container image in dist/ (ARCH=amd64|arm6
 
 # Uses the debug build, which detects overflows. With QUORATE=binary, nothing is built.
 torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,slow,disk,flip,wipe,old)
-	$(if $(QUORATE),,cargo build -q --workspace --bin torment $(if $(ETCD),,--bin quorate))
+	$(if $(QUORATE),,$(BUILD) server build -q --workspace --bin torment $(if $(ETCD),,--bin quorate))
 	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD)$(FROM),etcd,quorate) \
 	  $(if $(FROM),--from "$(FROM)") --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))

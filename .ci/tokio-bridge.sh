@@ -6,8 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/tokio-bridge
-flags=(--locked)
-for name in core raft sim checks testkit; do flags+=(--config "profile.dev.package.quorate-$name.opt-level=0"); done
+flags=(--locked --config "$PWD/.cargo/unoptimized.toml")
 RUSTFLAGS='' cargo clippy "${flags[@]}" -p quorate-chaos -p quorate-sim-app --no-deps -- -D warnings
 
 export RUSTFLAGS='--cfg madsim --cfg tokio_unstable'

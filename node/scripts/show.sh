@@ -13,9 +13,9 @@ cd "$(dirname "$0")/../.."
 
 BASE_PORT=${BASE_PORT:-2379}
 if [[ -n ${RELEASE:-} ]]; then
-  BUILT=${CARGO_TARGET_DIR:-target}/release/quorate BUILD=(cargo build --release -p quorate-node)
+  BUILT=${CARGO_TARGET_DIR:-target}/release/quorate BUILD=(.cargo/build.sh release build --release -p quorate-node)
 else
-  BUILT=${CARGO_TARGET_DIR:-target}/debug/quorate BUILD=(cargo build --workspace --bin quorate)
+  BUILT=${CARGO_TARGET_DIR:-target}/debug/quorate BUILD=(.cargo/build.sh demo build --workspace --bin quorate)
 fi
 [[ -z ${QUORATE:-} ]] || BUILT=
 QUORATE=${QUORATE:-$BUILT}
@@ -94,7 +94,7 @@ if [[ $QUORATE == "$BUILT" ]]; then
   step "Build"
   [[ -n ${RELEASE:-} ]] ||
     say "This demo uses a debug build, which compiles faster and runs slower. For benchmarks, use RELEASE=1."
-  run "${BUILD[@]}"
+  work "${BUILD[@]}"
 fi
 [[ -x $QUORATE ]] || fail "$QUORATE is not an executable file"
 claim_directory

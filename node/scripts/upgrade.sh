@@ -17,14 +17,14 @@ DIR=$(mktemp -d)
 for name in ${!ETCDCTL_*} ${!ETCD_*}; do unset "$name"; done
 
 if [[ -z ${QUORATE:-} ]]; then
-  cargo build --quiet -p quorate-node
+  .cargo/build.sh server build --quiet -p quorate-node
   QUORATE=$TARGET/debug/quorate
 fi
 
 # Builds commit $1, unoptimized, as the binary $2. It reuses the dependencies compiled in $TARGET.
 build_release() {
   local root=$DIR/source-$1
-  echo "building release $1"
+  echo "Building release $1. This takes about a minute on two cores, once."
   mkdir -p "$(dirname "$2")"
   source .ci/release-source.sh
   unpack_release "$1" "$root"

@@ -3,8 +3,8 @@
 //! The learner's copy of the crate is created once and never written again. A variant of the
 //! workspace compiles that copy in place, so compiler errors and failed assertions name its files.
 
+use std::fs;
 use std::path::{self, Path, PathBuf};
-use std::{env, fs};
 
 use crate::Result;
 use crate::grader::Grader;
@@ -23,9 +23,6 @@ const EXERCISES: [(&str, &str); 6] = [
 
 const RAFT: &str = "core/raft";
 const PLACEHOLDER: &str = "todo!(\"write this function\")";
-
-/// The crates that every edit recompiles. Optimizing them would take minutes.
-const UNOPTIMIZED: [&str; 5] = ["raft", "core", "testkit", "worlds", "sim"];
 
 pub struct Exercise {
     pub number: usize,
@@ -115,17 +112,10 @@ fn build(directory: &Path, cargo_args: &[&str]) -> Result<PathBuf> {
         (format!("{RAFT}/Cargo.toml"), path::absolute(directory)?.join("src/lib.rs"));
     variant.replace(&manifest, "[lib]", &format!("[lib]\npath = {root:?}"))?;
     variant.replace(&manifest, "[lints]\nworkspace = true", "[lints.rust]\nunused = \"allow\"")?;
-    let mut cargo = variant.cargo("build")?;
+    let mut cargo = variant.cargo(Some("replay"), "build")?;
     cargo.args(["--bin", "quorate-sim"]).args(cargo_args);
-    // The variable would override the settings below. Keep its effect on the other crates only.
-    if env::var_os("CARGO_INCREMENTAL").is_some_and(|it| it == "0") {
-        cargo.env_remove("CARGO_INCREMENTAL").arg("--config=profile.dev.incremental=false");
-    }
-    for name in UNOPTIMIZED {
-        for setting in ["opt-level=0", "debug=0", "incremental=true", "codegen-units=256"] {
-            cargo.arg(format!("--config=profile.dev.package.quorate-{name}.{setting}"));
-        }
-    }
+    // Grading is quick only with incremental compilation.
+    cargo.env_remove("CARGO_INCREMENTAL");
     if !cargo.status()?.success() {
         let directory = directory.display();
         return Err(
