@@ -30,8 +30,18 @@ fn offers(own: &Status, peers: &[&Status]) -> bool {
 
 #[test]
 fn no_committed_entry_is_lost_under_crashes_and_partitions() {
-    let contested = (0..2000).map(world).filter(|round| *round > 1).count();
-    assert!(contested > 200, "only {contested} runs needed a second ballot");
+    migrate_under_faults(300);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn no_committed_entry_is_lost_under_crashes_and_partitions_at_length() {
+    migrate_under_faults(2000);
+}
+
+fn migrate_under_faults(seeds: u64) {
+    let contested = (0..seeds).map(world).filter(|round| *round > 1).count();
+    assert!(contested as u64 > seeds / 10, "only {contested} runs needed a second ballot");
 }
 
 #[test]

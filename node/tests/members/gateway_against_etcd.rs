@@ -10,7 +10,6 @@ use serde_json::{Map, Value, json};
 use crate::common::etcd::Release;
 use crate::common::{Server, http_post};
 
-const REQUESTS: usize = 2500;
 /// Base64-encoded keys.
 const KEYS: [&str; 6] = ["YQ==", "Yg==", "Yw==", "ZMOp", "azE=", "/w=="];
 const LEASES: [i64; 3] = [7, 8, 9];
@@ -230,6 +229,16 @@ fn normalize((status, text): (u16, String)) -> (u16, Value) {
 
 #[test]
 fn random_requests_get_the_same_responses_as_from_etcd() {
+    compare_random_requests(600);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn random_requests_get_the_same_responses_as_from_etcd_at_length() {
+    compare_random_requests(2500);
+}
+
+fn compare_random_requests(requests: usize) {
     let Some(release) = Release::installed("gateway_against_etcd") else { return };
     let mut ours = Server::single();
     ours.run();
@@ -241,7 +250,7 @@ fn random_requests_get_the_same_responses_as_from_etcd() {
 
     let mut generator = Generator { random: Random::new(2500), is_3_6, revision: 1 };
     let mut successes = 0;
-    for number in 0..REQUESTS {
+    for number in 0..requests {
         let (path, body) = generator.request();
         let path = format!("/v3/{path}");
         let [our, their] =
@@ -252,5 +261,5 @@ fn random_requests_get_the_same_responses_as_from_etcd() {
         generator.revision =
             revision.map_or(generator.revision, |revision| revision.parse().unwrap());
     }
-    assert!((REQUESTS / 2..REQUESTS).contains(&successes), "{successes} of them were good");
+    assert!((requests / 2..requests).contains(&successes), "{successes} of them were good");
 }

@@ -18,19 +18,39 @@ fn hash(engine: Engine, seeds: std::ops::Range<u64>, threads: usize) -> u64 {
 
 #[test]
 fn runs_are_deterministic_within_a_process() {
+    compare_thread_counts(6);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn runs_are_deterministic_within_a_process_at_length() {
+    compare_thread_counts(21);
+}
+
+fn compare_thread_counts(end: u64) {
     for engine in Engine::ALL {
-        assert_eq!(hash(engine, 1..21, 1), hash(engine, 1..21, 3), "{engine}");
+        assert_eq!(hash(engine, 1..end, 1), hash(engine, 1..end, 3), "{engine}");
         assert_ne!(hash(engine, 1..2, 1), hash(engine, 2..3, 1), "{engine}: seeds differ");
     }
 }
 
 #[test]
 fn runs_are_deterministic_across_processes() {
+    compare_processes(6);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn runs_are_deterministic_across_processes_at_length() {
+    compare_processes(21);
+}
+
+fn compare_processes(end: u64) {
     let binary = env!("CARGO_BIN_EXE_quorate-sim");
-    let output = Command::new(binary).args(["hash", "--seeds", "1..21"]).output();
+    let output = Command::new(binary).args(["hash", "--seeds", &format!("1..{end}")]).output();
     let output = String::from_utf8(output.unwrap().stdout).unwrap();
     for engine in Engine::ALL {
-        let line = format!("{engine} 1..21 {:016x}", hash(engine, 1..21, 2));
+        let line = format!("{engine} 1..{end} {:016x}", hash(engine, 1..end, 2));
         assert!(output.contains(&line), "here {line}, there:\n{output}");
     }
 }

@@ -14,7 +14,17 @@ fn plans() -> impl Iterator<Item = Plan> {
 
 #[test]
 fn every_lasting_fault_is_named_and_every_hung_disk_releases_its_watchers() {
-    for plan in plans().take(60).chain(ONE_WAY.map(Plan::draw)) {
+    diagnose(15);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn every_lasting_fault_is_named_and_every_hung_disk_releases_its_watchers_at_length() {
+    diagnose(60);
+}
+
+fn diagnose(count: usize) {
+    for plan in plans().take(count).chain(ONE_WAY.map(Plan::draw)) {
         let (seed, faults) = (plan.settings.seed, plan.faults.len() + plan.latencies.len());
         let is_hang =
             |it: &FaultKind| matches!(it, FaultKind::Stall(_, Actor::Wal | Actor::Applier));

@@ -25,14 +25,25 @@ fn a_paused_holder_writes_unless_it_is_fenced() {
 
 #[test]
 fn locks_have_one_holder_under_faults() {
+    run_with_lock_clients(30);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn locks_have_one_holder_under_faults_at_length() {
+    run_with_lock_clients(150);
+}
+
+fn run_with_lock_clients(seeds: u64) {
     let mut counters = Counters::default();
-    for seed in 1..151 {
+    for seed in 1..=seeds {
         let plan = Plan::draw(seed).with_lock_clients();
         let outcome = simulate(plan, Engine::Raw, None, None);
         assert_eq!(outcome.verdict, Ok(()), "seed {seed} with lock clients");
         counters.merge(&outcome.counters);
     }
     for counter in Counter::OF_LOCKS {
-        assert!(counters.get(counter) > 20, "{}: {}", counter.name(), counters.get(counter));
+        let count = counters.get(counter);
+        assert!(count > 20 * seeds / 150, "{}: {count}", counter.name());
     }
 }

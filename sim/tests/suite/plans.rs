@@ -129,7 +129,17 @@ fn comments_and_blank_lines_are_ignored() {
 
 #[test]
 fn removing_the_last_fault_leaves_earlier_events_unchanged() {
-    for seed in 1..40 {
+    remove_last_faults(8);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn removing_the_last_fault_leaves_earlier_events_unchanged_at_length() {
+    remove_last_faults(40);
+}
+
+fn remove_last_faults(end: u64) {
+    for seed in 1..end {
         let plan = Plan::draw(seed);
         let time = |when| if let Trigger::At(time) = when { Some(time) } else { None };
         let times = plan.faults.iter().filter_map(|fault| Some((time(fault.when)?, fault.id)));

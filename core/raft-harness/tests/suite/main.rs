@@ -81,13 +81,27 @@ fn test(bug: Option<Bug>) -> FaultTest<'static, Map> {
 
 #[test]
 fn raft_replicates_a_correct_state_machine_under_all_faults() {
-    let report = test(None).seeds(0..120).run();
+    replicate_under_all_faults(24);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn raft_replicates_a_correct_state_machine_under_all_faults_at_length() {
+    replicate_under_all_faults(120);
+}
+
+fn replicate_under_all_faults(seeds: u64) {
+    let report = test(None).seeds(0..seeds).run();
+    let scaled = |count_in_120_seeds: u64| count_in_120_seeds * seeds / 120;
     let Report { commands, reads, leaders, crashes, lost_writes, installed_snapshots, .. } = report;
     let Report { membership_changes, changes_with_learners, changes_across_terms, .. } = report;
-    assert!(commands.min(reads) > 10_000, "{report:?}");
-    assert!(leaders.min(crashes).min(lost_writes).min(installed_snapshots) > 200, "{report:?}");
-    assert!(membership_changes.min(changes_with_learners) > 200, "{report:?}");
-    assert!(changes_across_terms > 100, "{report:?}");
+    assert!(commands.min(reads) > scaled(10_000), "{report:?}");
+    assert!(
+        leaders.min(crashes).min(lost_writes).min(installed_snapshots) > scaled(200),
+        "{report:?}"
+    );
+    assert!(membership_changes.min(changes_with_learners) > scaled(200), "{report:?}");
+    assert!(changes_across_terms > scaled(100), "{report:?}");
 }
 
 #[test]

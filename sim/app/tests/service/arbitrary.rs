@@ -16,7 +16,17 @@ use crate::client::Client;
 
 #[test]
 fn arbitrary_requests_and_faults_violate_no_invariant() {
-    Test::new().seeds(0..15).run(async |sim| {
+    send_arbitrary_requests(4);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn arbitrary_requests_and_faults_violate_no_invariant_at_length() {
+    send_arbitrary_requests(15);
+}
+
+fn send_arbitrary_requests(seeds: u64) {
+    Test::new().seeds(0..seeds).run(async |sim| {
         for _ in 0..4 {
             sim.spawn::<()>("fuzzer", async |channel| {
                 let client = Client { needs_leader: random(), ..Client::new(channel) };

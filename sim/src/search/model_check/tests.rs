@@ -18,10 +18,20 @@ fn explore(budget: Budget, is_exact: bool) -> (usize, BTreeSet<String>) {
 
 #[test]
 fn omitting_counters_reduces_states_without_missing_any() {
-    let elections = Budget { timeouts: 2, crashes: 1, ..Budget::default() };
+    compare_with_counters(1);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn omitting_counters_reduces_states_without_missing_any_at_length() {
+    compare_with_counters(2);
+}
+
+fn compare_with_counters(timeouts: u8) {
+    let elections = Budget { timeouts, crashes: 1, ..Budget::default() };
     let removal = Budget { timeouts: 1, puts: 1, removals: 1, ..Budget::default() };
-    let reads = Budget { timeouts: 2, reads: 1, ..Budget::default() };
-    let snapshots = Budget { timeouts: 2, discards: 1, ..Budget::default() };
+    let reads = Budget { timeouts, reads: 1, ..Budget::default() };
+    let snapshots = Budget { timeouts, discards: 1, ..Budget::default() };
     for budget in [elections, removal, reads, snapshots] {
         let ((few, seen), (many, all)) = (explore(budget, false), explore(budget, true));
         assert!(few < many, "{few} states, and {many} with counters");

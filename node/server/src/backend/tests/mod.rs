@@ -118,8 +118,18 @@ fn check(writer: &Writer, progress: Progress, power_loss: bool) {
 
 #[test]
 fn crash_loses_only_unsynced_batches() {
+    crash_writers(4);
+}
+
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn crash_loses_only_unsynced_batches_at_length() {
+    crash_writers(10);
+}
+
+fn crash_writers(seeds: usize) {
     let (mut lost, mut runs) = (0, 0);
-    for seed in 0..10 {
+    for seed in 0..seeds as u64 {
         let writer = Writer::new(seed);
         let mut random = Random::new(seed);
         for run in 0..5 {
@@ -130,7 +140,7 @@ fn crash_loses_only_unsynced_batches() {
             runs += usize::from(progress.newest > 0);
         }
     }
-    assert!(lost > 20 && runs > 20, "only {lost} pages were lost in {runs} lives");
+    assert!(lost > 2 * seeds && runs > 2 * seeds, "only {lost} pages were lost in {runs} lives");
 }
 
 /// Creates a stopped backend whose newest journal has rows that no table has.

@@ -68,12 +68,22 @@ fn check(member: &Fixture, context: &str) -> (Outcome, usize) {
     (outcome, lost.filter(|kv| found.get(&kv.key).is_none_or(|it| it.value != kv.value)).count())
 }
 
-/// `SALVAGE_SEEDS` sets the number of data directories.
 #[test]
 fn random_corruption_of_every_file_is_harmless_or_reported() {
+    corrupt_every_file(3);
+}
+
+/// `SALVAGE_SEEDS` sets the number of data directories.
+#[test]
+#[ignore = "long: run `make test-long`"]
+fn random_corruption_of_every_file_is_harmless_or_reported_at_length() {
+    corrupt_every_file(env::var("SALVAGE_SEEDS").map_or(8, |seeds| seeds.parse().unwrap()));
+}
+
+fn corrupt_every_file(seeds: u64) {
     use Fault::{Byte, Garbage, Missing, Truncated, Zeros};
     let mut outcomes = BTreeMap::<_, usize>::new();
-    for seed in 0..env::var("SALVAGE_SEEDS").map_or(8, |seeds| seeds.parse().unwrap()) {
+    for seed in 0..seeds {
         let (member, mut random) = (Fixture::random(seed), Random::new(seed));
         let segments = files(&member.path("wal")).into_keys();
         let newest = segments.filter(|path| path.extension().is_some()).max().unwrap();
@@ -115,7 +125,8 @@ fn random_corruption_of_every_file_is_harmless_or_reported() {
         }
     }
     println!("{outcomes:?}");
-    assert!(outcomes.len() == 3 && outcomes.values().all(|count| *count > 20), "{outcomes:?}");
+    let minimum = 20 * seeds.min(8) as usize / 8;
+    assert!(outcomes.len() == 3 && outcomes.values().all(|count| *count > minimum), "{outcomes:?}");
 }
 
 /// A member with auth and ten values of one block each, which only the backend has.
