@@ -43,6 +43,7 @@ const RETRY_INTERVAL: Ticks = Ticks::from_millis(20);
 const ADMISSION_TIMEOUT: Ticks = Ticks::from_millis(5000);
 /// A connection progresses whenever it has delivered this much, so keep-alives are not enough.
 const PROGRESS_BYTES: u64 = 8 << 10;
+/// How many large requests may wait. Connections with few waiting may exceed it by a quarter.
 const MAX_WAITING: usize = UNREAD_BYTES / REQUEST_WINDOW;
 /// How many requests of a connection may still wait after others have filled the queue.
 const FEW_WAITING: usize = 16;
@@ -260,6 +261,7 @@ impl LargeRequests {
 
     /// Returns a reserve for which a request qualifies, and in which it fits.
     fn reserve_for(&self, from: Uploader, bytes: usize) -> Option<Pool> {
+        // A connection or a host qualifies while it holds at most an eighth of the budget.
         let holds_little = |holder| self.held_by(holder) + bytes <= self.limit / 8;
         let [connection, host] = from.holders();
         let qualifies = |pool: &Pool| match pool {

@@ -35,6 +35,8 @@ impl Sizes {
         // Clients keep writing while both the old and the new tables are on disk.
         let Some(spare) = disk_left.checked_sub(in_use + in_use / 2) else { return false };
         let headroom = below_quota.min(spare.saturating_add(waste));
+        // The waste must exceed half of the live data, or half of the headroom if that is less, but
+        // always an eighth of the live data.
         waste > (in_use / 2).max(MIN_WASTE).min(headroom / 2).max(in_use / 8)
     }
 }

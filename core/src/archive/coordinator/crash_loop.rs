@@ -11,6 +11,7 @@ use super::state::Crash;
 use super::{Context, Event, Task, millis};
 use crate::archive::{Generation, GenerationId, Listed, Now};
 
+/// The number of crashes within an hour from which a large base is delayed.
 const CRASHES: usize = 3;
 
 #[derive(Debug)]

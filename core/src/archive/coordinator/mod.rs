@@ -109,6 +109,7 @@ impl Coordinator {
             presence: Presence::new(&mut cx),
             reporter: Reporter::default(),
             spool: Spool::default(),
+            // An upload without a response is retried after 10 s, and then with the full timeout.
             timeouts: [UploadTimeout::new(Duration::from_millis(millis(cx.minute() / 6))); 4],
             jobs: Default::default(),
             saved: None,

@@ -13,6 +13,8 @@ use crate::archive::format::Name;
 use crate::archive::writer::Writer;
 use crate::archive::{Failed, Upload};
 
+/// The free space that a backup leaves beyond the member's reserve, or an eighth of a smaller disk.
+/// At half of it, the spool is discarded.
 const MAX_HEADROOM_BYTES: u64 = 1 << 30;
 
 /// A file system that the member itself uses.
