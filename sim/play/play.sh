@@ -19,8 +19,9 @@ linker=$(ls /usr/bin/wasm-ld /usr/bin/wasm-ld-* 2>/dev/null | tail -1 || true)
 if [ -d "$(rustc --print target-libdir --target $WASM)" ]; then
   build
 elif [ -d /usr/lib/rustlib/src/rust/library ] && [ -n "$linker" ]; then
+  # Without its default features, the standard library omits the crates for backtraces.
   RUSTC=/usr/bin/rustc RUSTC_BOOTSTRAP=1 CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER=$linker \
-    build -Zbuild-std=std,panic_abort
+    build -Zbuild-std=std,panic_abort -Zbuild-std-features=
 else
   echo "error: Rust cannot build for browsers here. Try: rustup target add $WASM" >&2
   echo "On Debian without rustup's servers: apt-get install rustc-web rust-web-src lld-19" >&2
