@@ -161,8 +161,7 @@ fn cargo(copy: &Path, command: &str) -> Command {
         let units = format!("profile.release.package.{package}.codegen-units=16");
         cargo.args(["--config", &units]);
     }
-    // The copy's scripts are not executable, and release builds need no wrapper.
-    cargo.env("CARGO_TARGET_DIR", "../build").env("RUSTC_WORKSPACE_WRAPPER", "");
+    cargo.env("CARGO_TARGET_DIR", "../build");
     cargo
 }
 
