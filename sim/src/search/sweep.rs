@@ -170,8 +170,12 @@ impl Sweep {
     fn work(&self, next: &AtomicU64, total: &Mutex<Tally>, run: &dyn Fn(u64) -> Outcome) {
         loop {
             let failed = total.lock().unwrap_or_else(PoisonError::into_inner).failures.len();
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= self.seeds.end || failed >= self.enough {
+            // The counter stops at the end, which may be the largest number.
+            let advance = |seed: u64| (seed < self.seeds.end).then(|| seed + 1);
+            let Ok(seed) = next.try_update(Ordering::Relaxed, Ordering::Relaxed, advance) else {
+                return;
+            };
+            if failed >= self.enough {
                 return;
             }
             let one = self.tally(seed, run(seed));

@@ -65,3 +65,9 @@ fn recording_a_trace_does_not_change_the_run() {
         assert_eq!((silent.hash, silent.lines), (read.hash, read.lines), "{engine}");
     }
 }
+
+#[test]
+fn a_sweep_of_the_largest_seed_ends_with_any_number_of_threads() {
+    let last = u64::MAX - 1..u64::MAX;
+    assert_eq!(hash(Engine::Raw, last.clone(), 1), hash(Engine::Raw, last, 3));
+}
