@@ -108,6 +108,8 @@ fn find_placeholder(files: &Files) -> Option<String> {
 fn build(directory: &Path, cargo_args: &[&str]) -> Result<PathBuf> {
     let mut variant = Variant::new("exercise")?;
     variant.fork("raft", RAFT)?;
+    // The copy's new links would rerun the core's build script, and invalidate the normal build.
+    variant.fork("core", "core")?;
     let (manifest, root) =
         (format!("{RAFT}/Cargo.toml"), path::absolute(directory)?.join("src/lib.rs"));
     variant.replace(&manifest, "[lib]", &format!("[lib]\npath = {root:?}"))?;
