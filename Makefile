@@ -52,12 +52,13 @@ quick: ## Test the core and the golden traces, and simulate seeds on both engine
 	$(BUILD) $(SIMULATOR_RUN) sweep --seeds 1..101 --engine raw
 	$(BUILD) $(SIMULATOR_RUN) sweep --seeds 101..121 --engine madsim
 
+# The other tests that read QUORATE_SIM_SEEDS depend on their own seeds.
 test: ## Run the seeded simulations, then all other tests (QUORATE_SIM_SEEDS=0..100 FEATURES=package/feature)
 	@$(BUILD) simulator test $(WORKSPACE) --test simulations
-	@.ci/test.sh $(BUILD) tests test $(WORKSPACE) -- --skip simulations::
+	@unset QUORATE_SIM_SEEDS; .ci/test.sh $(BUILD) tests test $(WORKSPACE) -- --skip simulations::
 
 test-long: ## Run the long versions of the tests that wait or repeat (FEATURES=package/feature)
-	@.ci/test.sh $(BUILD) tests test $(WORKSPACE) --tests -- --ignored _at_length
+	@unset QUORATE_SIM_SEEDS; .ci/test.sh $(BUILD) tests test $(WORKSPACE) --tests -- --ignored _at_length
 
 check: ## Check formatting, lints, documentation links and planted bugs (FEATURES=package/feature)
 	@docs/check.sh

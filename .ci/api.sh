@@ -17,7 +17,7 @@ WORK=$(mktemp -d)
 trap 'rm -rf "$WORK"' EXIT
 
 if [[ ! -x $CHECKER/bin/cargo-semver-checks ]]; then
-  echo "Installing cargo-semver-checks $CHECKER_VERSION in $CHECKER. This takes about 4 minutes on two cores, once."
+  echo "Installing cargo-semver-checks $CHECKER_VERSION in $CHECKER. This takes about 7 minutes on two cores, once."
   CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug --root "$CHECKER" \
     --target-dir "$WORK/checker" "cargo-semver-checks@$CHECKER_VERSION"
 fi

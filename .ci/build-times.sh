@@ -10,7 +10,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 ROWS="run replay play edit test"
-ONLY=${ONLY:-$ROWS}
+[[ $# == 0 ]] || { echo "usage: make build-times [ONLY=\"$ROWS\"] [COMMIT=HEAD]" >&2; exit 2; }
+[[ ${ONLY:-} == *[^[:space:]]* ]] || ONLY=$ROWS
 for row in $ONLY; do
   [[ " $ROWS " == *" $row "* ]] || { echo "error: ONLY has the unknown row \"$row\"; choose from: $ROWS" >&2; exit 2; }
 done
@@ -61,7 +62,7 @@ edit_raft() {
   cp "$WORK/edited" "$file"
 }
 
-echo "Measuring $(git rev-parse --short "$COMMIT"). All rows together take about 25 minutes on two cores." >&2
+echo "Measuring $(git rev-parse --short "$COMMIT"). All rows together take about 30 minutes on two cores." >&2
 echo '| Step | CPU minutes | Elapsed minutes |'
 echo '|---|---:|---:|'
 if is_selected run; then

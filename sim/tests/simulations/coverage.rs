@@ -17,7 +17,7 @@ const FAULTS: [(&str, &[Counter]); 7] = [
         &[Counter::SlowDisks, Counter::DiskErrors, Counter::FullDisks, Counter::BitsFlipped],
     ),
     ("clock faults", &[Counter::ClockJumps, Counter::ClockDrifts]),
-    ("lost messages", &[Counter::Lost]),
+    ("randomly dropped messages", &[Counter::Lost]),
 ];
 
 /// The totals of several runs.
