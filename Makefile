@@ -89,7 +89,7 @@ mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
 
 sim: SIMULATOR_BUILD = replay
 sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name PLAN=file HTML=out.html WORLD=name)
-	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(HTML))
+	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(call path,$(HTML)))
 
 shrink: SIMULATOR_BUILD = shrink
 shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name OUT=file FORMAT=2|3)
