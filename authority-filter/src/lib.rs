@@ -10,15 +10,16 @@
 //! ```
 //! A client sends its authority as a literal once, and later requests refer to the HPACK table. If
 //! the first value is a valid host, filtering stops. Otherwise every request is inspected, because
-//! the client resends the literal after it is evicted from the table. Anything unexpected (HTTP/1,
-//! another order, headers in several frames) passes unchanged.
+//! the client resends the literal after it is evicted from the table. A header block is held back
+//! until its last frame. Anything unexpected, such as HTTP/1, passes unchanged.
 //!
 //! Invariants:
 //! - All bytes pass in order, and only those of an invalid authority change.
-//! - Fewer than `MAX_FRAME_BYTES` bytes are held back.
+//! - At most `MAX_BLOCK_BYTES` bytes are held back, plus one read.
 
 use std::io;
 use std::mem::MaybeUninit;
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -27,12 +28,15 @@ use tokio::io::{AsyncRead, ReadBuf};
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// A frame header contains the length, type, flags and stream ID.
 const FRAME_HEADER_BYTES: usize = 9;
-/// HTTP/2's default limit for the size of a frame.
-const MAX_FRAME_BYTES: usize = FRAME_HEADER_BYTES + (1 << 14);
+/// The limit for the frames of one header block. A server must reject larger ones.
+#[doc(hidden)]
+pub const MAX_BLOCK_BYTES: usize = 1 << 20;
 const KIND_HEADERS: u8 = 1;
-/// The flags of a frame with a whole header block, without padding and priority.
-const PLAIN_FLAGS: u8 = 0x4;
-const SHAPE_FLAGS: u8 = 0x4 | 0x8 | 0x20;
+const KIND_CONTINUATION: u8 = 9;
+const END_HEADERS: u8 = 0x4;
+const PADDED: u8 = 0x8;
+const PRIORITY: u8 = 0x20;
+const PRIORITY_BYTES: usize = 5;
 /// The index of `:authority` in the static table of HPACK.
 const AUTHORITY: usize = 1;
 /// The bit that marks a Huffman-coded string.
@@ -45,6 +49,8 @@ const READ_BUFFER_BYTES: usize = 8 << 10;
 pub struct AuthorityFilter {
     /// Bytes that have not been inspected yet.
     held: Vec<u8>,
+    /// The length of the complete frames in `held`, all of which belong to one header block.
+    block_bytes: usize,
     /// Bytes that may be read.
     ready: Vec<u8>,
     stage: Stage,
@@ -85,12 +91,22 @@ impl AuthorityFilter {
         let max = self.ready.len().min(buffer.remaining());
         buffer.put_slice(&self.ready[..max]);
         self.ready.drain(..max);
+        if self.ready.is_empty() {
+            // An idle connection must not keep the memory of a large header block.
+            self.ready.shrink_to(2 * READ_BUFFER_BYTES);
+            self.held.shrink_to(2 * READ_BUFFER_BYTES);
+        }
         Poll::Ready(Ok(()))
     }
 
     /// Returns whether the connection started with the HTTP/2 preface.
     pub fn is_http2(&self) -> bool {
         self.is_http2
+    }
+
+    /// Returns whether it waits for the rest of the preface, a frame header or a header block.
+    pub fn is_holding(&self) -> bool {
+        !self.held.is_empty()
     }
 
     /// Returns the bytes that were read from the socket but not yet consumed.
@@ -115,7 +131,7 @@ impl AuthorityFilter {
                 let max = rest.min(self.held.len());
                 self.ready.extend(self.held.drain(..max));
                 self.stage = Stage::Frame(rest - max);
-            } else if self.held.len() < FRAME_HEADER_BYTES || !self.take_frame() {
+            } else if !self.take_frame() {
                 break;
             }
         }
@@ -130,20 +146,23 @@ impl AuthorityFilter {
         }
     }
 
-    /// Handles the next frame, whose header is buffered. Returns false if more bytes are needed.
+    /// Handles the next frame. Returns false if more bytes are needed.
     fn take_frame(&mut self) -> bool {
-        let end = FRAME_HEADER_BYTES + length(&self.held);
-        if self.held[3] != KIND_HEADERS {
+        let start = self.block_bytes;
+        let Some(header) = self.held.get(start..start + FRAME_HEADER_BYTES) else { return false };
+        let (end, kind, flags) =
+            (start + FRAME_HEADER_BYTES + length(header), header[3], header[4]);
+        if start == 0 && kind != KIND_HEADERS {
             self.stage = Stage::Frame(end);
-        } else if end > MAX_FRAME_BYTES {
+        } else if end > MAX_BLOCK_BYTES || (start > 0 && kind != KIND_CONTINUATION) {
             self.finish();
         } else if self.held.len() < end {
             return false;
+        } else if flags & END_HEADERS == 0 {
+            self.block_bytes = end;
         } else {
-            let is_plain = self.held[4] & SHAPE_FLAGS == PLAIN_FLAGS;
-            let block = &mut self.held[FRAME_HEADER_BYTES..end];
-            self.found_invalid |= is_plain && overwrite_unless_host(block) == Some(false);
-            self.stage = Stage::Frame(end);
+            self.found_invalid |= overwrite_in_frames(&mut self.held[..end]) == Some(false);
+            (self.stage, self.block_bytes) = (Stage::Frame(end), 0);
             if !self.found_invalid {
                 self.finish();
             }
@@ -159,6 +178,39 @@ impl AuthorityFilter {
 
 fn length(frame: &[u8]) -> usize {
     frame[..3].iter().fold(0, |length, byte| length << 8 | usize::from(*byte))
+}
+
+/// Like [`overwrite_unless_host`], for the frames of a header block.
+fn overwrite_in_frames(frames: &mut [u8]) -> Option<bool> {
+    let parts = block_parts(frames)?;
+    if let [only] = &parts[..] {
+        return overwrite_unless_host(&mut frames[only.clone()]);
+    }
+    let positions = || parts.iter().cloned().flatten();
+    let mut block: Vec<u8> = positions().map(|at| frames[at]).collect();
+    let is_host = overwrite_unless_host(&mut block);
+    positions().zip(block).for_each(|(at, byte)| frames[at] = byte);
+    is_host
+}
+
+/// Returns where a header block lies in its frames (RFC 9113, sections 6.2 and 6.10), unless the
+/// first frame is too short for its padding and priority.
+fn block_parts(frames: &[u8]) -> Option<Vec<Range<usize>>> {
+    let (mut parts, mut end) = (Vec::new(), 0);
+    while end < frames.len() {
+        let start = end + FRAME_HEADER_BYTES;
+        end = start + length(&frames[end..]);
+        parts.push(start..end);
+    }
+    let (first, flags) = (&mut parts[0], frames[4]);
+    if flags & PADDED != 0 {
+        let padding = usize::from(*frames[first.clone()].first()?);
+        *first = first.start + 1..first.end.checked_sub(padding)?;
+    }
+    if flags & PRIORITY != 0 {
+        first.start += PRIORITY_BYTES;
+    }
+    (first.start <= first.end).then_some(parts)
 }
 
 /// Overwrites the authority in a header block (RFC 7541, section 6) unless it is a valid host, and

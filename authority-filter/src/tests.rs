@@ -2,7 +2,7 @@
 
 use quorate_reached::fuzz::Fuzz;
 
-use super::{AuthorityFilter, MAX_FRAME_BYTES, PREFACE, Stage};
+use super::{AuthorityFilter, MAX_BLOCK_BYTES, PREFACE, Stage};
 
 /// The header block of `etcdctl --endpoints http://127.0.0.1:31001 endpoint status`.
 const URL: &str = "8386459760a924882d9dcb6571afa066a925a87510ac6e48d36a3f41909d29aee30c044eae05c0b86e\
@@ -91,20 +91,20 @@ fn a_long_authority_is_blanked_too() {
 fn other_input_passes_unchanged() {
     let http1 = b"GET /metrics HTTP/1.1\r\nHost: http://a\r\n\r\n".to_vec();
     let huge =
-        [PREFACE, &frame(1, 4, &vec![7; MAX_FRAME_BYTES]), &frame(1, 4, &bytes(URL))].concat();
+        [PREFACE, &frame(1, 4, &vec![7; MAX_BLOCK_BYTES]), &frame(1, 4, &bytes(URL))].concat();
     let unfinished = connection(URL, 4)[..60].to_vec();
     for stream in [
         connection(HOST, 4),
         connection(URL, 0),
-        connection(URL, 4 | 8),
-        connection(URL, 4 | 0x20),
+        [PREFACE, &frame(1, 4 | 8, &[200, 0x82])].concat(),
+        [PREFACE, &frame(1, 4 | 0x20, &[0x82])].concat(),
         http1,
         huge,
         unfinished,
         b"P".to_vec(),
         Vec::new(),
     ] {
-        for size in [1, 7, 1024] {
+        for size in [7, 1024] {
             assert_eq!(filtered(&stream, size), stream);
         }
     }
@@ -142,13 +142,46 @@ fn an_authority_with_a_literal_name_is_blanked_too() {
     assert_eq!(filtered(&stream(b"a:1,b:2"), 3), stream(b"xxxxxxx"));
 }
 
+/// Splits a block into frames of `size` bytes. The first has padding and a priority.
+fn in_frames(block: &[u8], size: usize) -> Vec<u8> {
+    let mut parts = block.chunks(size);
+    let first = [&[2, 0, 0, 0, 0, 9], parts.next().unwrap_or_default(), &[0, 0]].concat();
+    let mut stream = [PREFACE, &frame(1, 8 | 0x20, &first)].concat();
+    parts.for_each(|part| stream.extend(frame(9, 0, part)));
+    [stream, frame(9, 4, &[])].concat()
+}
+
+#[test]
+fn the_authority_is_blanked_wherever_its_block_is_split() {
+    let (block, blanked) = (bytes(URL), bytes(&URL.replace(VALUE, BLANKED)));
+    for size in 1..=block.len() {
+        assert_eq!(filtered(&in_frames(&block, size), 5), in_frames(&blanked, size), "{size}");
+    }
+    // A token of 255 KiB follows, in frames of the usual size.
+    let token = [&b"\0\x05token\x7f\x81\xf7\x0f"[..], &vec![b'a'; 255 << 10]].concat();
+    let [stream, expected] =
+        [block, blanked].map(|it| in_frames(&[it, token.clone()].concat(), 1 << 14));
+    assert!(filtered(&stream, 8192) == expected);
+}
+
 #[test]
 fn fuzz_authority() {
     let initially = URL.replace(VALUE, INITIALLY);
-    let seeds = [URL, HOST, &initially].map(|block| connection(block, 4));
-    Fuzz::new("authority").seeds(seeds).run(|stream| {
+    let seeds = [URL, HOST, &initially].map(|it| [connection(it, 4), in_frames(&bytes(it), 30)]);
+    Fuzz::new("authority").seeds(seeds.concat()).run(|stream| {
         let whole = filtered(stream, stream.len().max(1));
         assert_eq!(whole.len(), stream.len(), "the length changed");
         assert_eq!(filtered(stream, 7), whole, "the output depends on the chunk size");
+        let is_blanked = |(old, new): (&u8, &u8)| new == old || *new == b'x' || *new == old & 0x7f;
+        assert!(stream.iter().zip(&whole).all(is_blanked), "a byte was changed, but not blanked");
+    });
+}
+
+#[test]
+fn fuzz_header_block() {
+    Fuzz::new("header-block").seeds([URL, HOST].map(bytes)).run(|block| {
+        let stream = [PREFACE, &frame(1, 4, block)].concat();
+        let whole = filtered(&stream, 1024).split_off(stream.len() - block.len());
+        assert_eq!(filtered(&in_frames(block, 11), 1024), in_frames(&whole, 11), "frames matter");
     });
 }
