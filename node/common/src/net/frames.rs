@@ -42,11 +42,19 @@ pub struct Scanner {
     payload_bytes: usize,
     /// The latest bytes of a setting or window update.
     field: u64,
+    /// Whether the last complete frame was a part of a header block that continues.
+    expects_continuation: bool,
 }
 
 impl Scanner {
     pub fn of_client() -> Self {
         Self { preface: PREFACE_BYTES, ..Self::default() }
+    }
+
+    /// Whether the bytes so far end within a header block.
+    pub fn is_within_headers(&self) -> bool {
+        const KIND: usize = 3;
+        self.expects_continuation || (self.header_bytes > KIND && self.header[KIND] == HEADERS)
     }
 
     /// Reports the events in the next bytes, each with its stream ID.
@@ -67,6 +75,8 @@ impl Scanner {
                 return;
             }
             (self.header_bytes, self.payload_bytes) = (0, 0);
+            self.expects_continuation =
+                matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;
             match kind {
                 HEADERS | CONTINUATION if flags & END_HEADERS != 0 => report(Event::Headers),
                 RST_STREAM => report(Event::Reset),
@@ -104,15 +114,16 @@ fn take<'a>(bytes: &mut &'a [u8], max: usize) -> &'a [u8] {
 
 #[cfg(test)]
 mod tests {
+    use quorate_reached::fuzz::Fuzz;
+
     use super::*;
 
     fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
         [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream], payload].concat()
     }
 
-    #[test]
-    fn events_do_not_depend_on_how_the_bytes_are_split() {
-        let bytes = [
+    fn connection() -> Vec<u8> {
+        [
             vec![b'P'; PREFACE_BYTES],
             frame(SETTINGS, 0, 0, &[0, 3, 0, 4, 0, 4, 0, 4, 0, 0, 1, 0]),
             frame(HEADERS, 0, 1, b"ab"),
@@ -123,7 +134,37 @@ mod tests {
             frame(RST_STREAM, 0, 3, &[0; 4]),
             frame(DATA, END_STREAM, 1, b""),
         ]
-        .concat();
+        .concat()
+    }
+
+    /// Scans parts of `size` bytes, and joins the consecutive data of a stream.
+    fn scan(bytes: &[u8], size: usize) -> (Vec<(u32, Event)>, bool) {
+        let (mut scanner, mut events) = (Scanner::of_client(), Vec::new());
+        for part in bytes.chunks(size) {
+            scanner.scan(part, |stream, event| match (events.last_mut(), event) {
+                (Some((last, Event::Data(sum))), Event::Data(more)) if *last == stream => {
+                    *sum += more
+                }
+                _ => events.push((stream, event)),
+            });
+        }
+        (events, scanner.is_within_headers())
+    }
+
+    #[test]
+    fn fuzz_http2_frames() {
+        Fuzz::new("http2-frames").seeds([connection()]).run(|bytes| {
+            let whole = scan(bytes, bytes.len().max(1));
+            let data =
+                whole.0.iter().map(|(_, it)| if let Event::Data(len) = it { *len } else { 0 });
+            assert!(data.sum::<usize>() <= bytes.len(), "more data than input");
+            assert!([1, 7].iter().all(|size| scan(bytes, *size) == whole), "the split matters");
+        });
+    }
+
+    #[test]
+    fn events_do_not_depend_on_how_the_bytes_are_split() {
+        let bytes = connection();
         let expected = [
             (0, Event::InitialWindow(256)),
             (1, Event::Headers),
@@ -133,11 +174,7 @@ mod tests {
             (1, Event::End),
         ];
         for size in 1..=bytes.len() {
-            let (mut scanner, mut events) = (Scanner::of_client(), Vec::new());
-            for part in bytes.chunks(size) {
-                scanner.scan(part, |stream, event| events.push((stream, event)));
-            }
-            assert_eq!(events, expected, "parts of {size} bytes");
+            assert_eq!(scan(&bytes, size).0, expected, "parts of {size} bytes");
         }
     }
 }

@@ -62,15 +62,23 @@ fn is_unbounded(uri: &Uri) -> bool {
     is_v2_watch || UNBOUNDED.iter().any(|suffix| uri.path().ends_with(suffix))
 }
 
+/// Keeps a guard until the library has consumed the body.
+pub(super) fn keep_until_sent(
+    guard: impl Send + 'static,
+    response: Response<Body>,
+) -> Response<Body> {
+    // Unlike the other adapters, `map_err` preserves the length of the body.
+    let keep = move |error| {
+        let _guard = &guard;
+        error
+    };
+    response.map(|body| Body::new(body.map_err(keep)))
+}
+
 impl PendingResponse {
     /// Stays pending until the library has consumed the body.
     pub fn until_sent(self, response: Response<Body>) -> Response<Body> {
-        // Unlike the other adapters, `map_err` preserves the length of the body.
-        let keep = move |error| {
-            let _pending = &self;
-            error
-        };
-        response.map(|body| Body::new(body.map_err(keep)))
+        keep_until_sent(self, response)
     }
 }
 

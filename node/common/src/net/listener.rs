@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -63,6 +63,7 @@ const MAX_CANCELED_REQUESTS: usize = 65_536;
 const MAX_LATE_FRAMES: usize = 65_536;
 /// The maximum size of a request's headers and gRPC metadata: as much as its body may buffer.
 const HEADER_BYTES: u32 = STREAM_WINDOW;
+const _: () = assert!(2 * HEADER_BYTES as usize <= quorate_authority_filter::MAX_BLOCK_BYTES);
 /// The maximum unsent bytes in a client's socket. With megabytes there, a slow client's progress
 /// would be invisible, and its windows would stay closed until that data arrives.
 const UNSENT_BYTES: u32 = 128 << 10;
@@ -387,6 +388,7 @@ async fn serve_connection(
     let io = TokioIo::new(wire);
     let service = hyper::service::service_fn(move |request| {
         let (pending, flow) = (responses.begin(&request), flows.next_request());
+        let serving = (request.version() != Version::HTTP_2).then(|| flows.serve_http1());
         let response = match hosts.refusal(&request) {
             None => Ok(handler.handle_with(request, &remote, flow)),
             Some(rejection) => Err(rejection),
@@ -399,6 +401,10 @@ async fn serve_connection(
             if response.extensions().get::<Unprocessed>().is_some() {
                 return Err(h2::Error::from(h2::Reason::REFUSED_STREAM));
             }
+            let response = match serving {
+                Some(serving) => serving.until_sent(response),
+                None => response,
+            };
             Ok(match pending {
                 Some(pending) => pending.until_sent(response),
                 None => response,
@@ -421,8 +427,7 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
     let mut builder = auto::Builder::new(InConnection);
     // Some scripts match header names case-sensitively.
     builder.http1().title_case_headers(true);
-    // This timeout would also close idle connections, and could drop the request of a client that
-    // polls at the same interval.
+    // See `header_timeout.rs`.
     builder.http1().header_read_timeout(None);
     builder
         .http2()

@@ -5,6 +5,7 @@ pub mod executor;
 mod frames;
 mod half_close;
 mod handshake;
+mod header_timeout;
 pub mod hosts;
 pub mod listener;
 pub mod remote;

@@ -4,14 +4,20 @@
 //! delivers requests in the order of their IDs, in the poll that decodes them. If it rejects one
 //! itself, the later requests of that poll get a neighbor's ID. That affects only whether this
 //! client's responses count as stalled.
+//!
+//! It also tells whether a request's headers are unfinished. In HTTP/1 they are if bytes have arrived
+//! since the last response.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use http::{Response, StatusCode};
 use quorate_core::limits::{SendProgress, SendWindows, Uploader};
+use tonic::body::Body;
 
 use super::frames::{Event, Scanner};
+use super::half_close::keep_until_sent;
 use super::remote::Remote;
 
 /// Observes the bytes of one connection.
@@ -31,7 +37,16 @@ struct State {
     undelivered: VecDeque<u32>,
     /// The last stream whose headers hyper has certainly decoded.
     last_decoded: u32,
+    /// The number of requests whose headers are complete.
+    requests: u64,
+    /// Whether an HTTP/1 request is being served, or the connection was upgraded.
+    is_serving: bool,
+    /// Whether the headers of an HTTP/1 request have begun.
+    has_partial_head: bool,
 }
+
+/// An HTTP/1 request that is being served.
+pub(super) struct Serving(Option<Traffic>);
 
 /// One request's view of its connection. The default never shows progress.
 #[derive(Clone, Default)]
@@ -56,12 +71,16 @@ impl Traffic {
         let state = &mut *self.lock();
         state.received += bytes.len() as u64;
         if !is_http2 {
+            // Empty lines may precede a request.
+            state.has_partial_head |=
+                !state.is_serving && bytes.iter().any(|byte| !b"\r\n".contains(byte));
             return;
         }
         // hyper reads only after it has decoded all complete frames.
         state.last_decoded = state.last_stream;
         state.inbound.scan(bytes, |stream, event| match event {
             Event::Headers if stream > state.last_stream => {
+                state.requests += 1;
                 state.last_stream = stream;
                 state.undelivered.push_back(stream);
                 state.windows.open(stream);
@@ -71,6 +90,22 @@ impl Traffic {
             Event::InitialWindow(bytes) => state.windows.set_initial(bytes),
             Event::Headers | Event::Data(_) | Event::End => {}
         });
+    }
+
+    /// Returns the number of the request whose headers are unfinished, if any. `is_held` says
+    /// whether bytes of headers have arrived that [`Self::on_read`] has not seen yet.
+    pub fn unfinished_request(&self, is_held: bool) -> Option<u64> {
+        let state = self.lock();
+        (is_held || state.has_partial_head || state.inbound.is_within_headers())
+            .then_some(state.requests)
+    }
+
+    /// Records that the headers of an HTTP/1 request are complete.
+    pub fn serve_http1(&self) -> Serving {
+        let mut state = self.lock();
+        (state.is_serving, state.has_partial_head) = (true, false);
+        state.requests += 1;
+        Serving(Some(self.clone()))
     }
 
     pub fn on_end_of_input(&self) {
@@ -107,6 +142,25 @@ impl Traffic {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Serving {
+    /// Lasts until the library has consumed the body. After an upgrade, no request follows.
+    pub fn until_sent(mut self, response: Response<Body>) -> Response<Body> {
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            self.0 = None;
+            return response;
+        }
+        keep_until_sent(self, response)
+    }
+}
+
+impl Drop for Serving {
+    fn drop(&mut self) {
+        if let Some(traffic) = &self.0 {
+            traffic.lock().is_serving = false;
+        }
     }
 }
 

@@ -30,6 +30,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::connections::Slot;
 use super::executor::defer_write;
 use super::half_close::{HalfClose, Responses};
+use super::header_timeout::HeaderTimeout;
 use super::traffic::Traffic;
 use crate::metrics::clients::Clients;
 use crate::stream::Stream;
@@ -52,6 +53,7 @@ pub struct Wire {
     write_buffer: BytesMut,
     delayed_ack: DelayedAck,
     half_close: HalfClose,
+    header_timeout: HeaderTimeout,
     pub(super) traffic: Traffic,
     /// Released when the socket closes, or when a peer completes its handshake.
     _slot: Slot,
@@ -70,6 +72,7 @@ impl Wire {
             write_buffer,
             delayed_ack,
             half_close,
+            header_timeout: HeaderTimeout::new(),
             traffic,
             _slot: slot,
         }
@@ -151,6 +154,10 @@ impl AsyncRead for Wire {
         if read == 0 && buffer.remaining() > 0 && matches!(result, Poll::Ready(Ok(()))) {
             self.traffic.on_end_of_input();
             ready!(self.half_close.poll_end(context));
+        }
+        if result.is_pending() {
+            let request = self.traffic.unfinished_request(self.filter.is_holding());
+            return self.header_timeout.poll(context, request).map(Err);
         }
         result
     }

@@ -159,3 +159,45 @@ async fn responses_of_all_sizes_arrive_whole_through_a_full_socket() {
     }
     calls.join_all().await;
 }
+
+/// Reads what the other end has sent. Returns whether the connection then times out.
+async fn times_out(wire: &mut Wire) -> bool {
+    wire.header_timeout.limit = Duration::from_millis(10);
+    let mut bytes = Vec::new();
+    let read = tokio::time::timeout(Duration::from_millis(200), wire.read_to_end(&mut bytes)).await;
+    read.is_ok_and(|read| read.unwrap_err().kind() == ErrorKind::TimedOut)
+}
+
+#[tokio::test]
+async fn only_unfinished_headers_time_out() {
+    let headers = |flags| [0, 0, 1, 1, flags, 0, 0, 0, 1, 0x82];
+    let (whole, continued) = (&headers(4)[..], &headers(0)[..]);
+    for (parts, expected) in [
+        (vec![], false),
+        (vec![&HTTP1[..9]], true),
+        (vec![&HTTP2[..9]], true),
+        (vec![HTTP2], false),
+        (vec![HTTP2, &whole[..9]], true),
+        (vec![HTTP2, continued], true),
+        (vec![HTTP2, whole], false),
+        (vec![HTTP2, whole, &whole[..9]], true),
+        (vec![HTTP2, whole, continued], true),
+    ] {
+        let (mut wire, mut far) = both_ends();
+        far.write_all(&parts.concat()).unwrap();
+        assert_eq!(times_out(&mut wire).await, expected, "{parts:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_http1_connection_may_send_a_body_slowly_and_then_stay_idle() {
+    let (mut wire, mut far) = connect_with(HTTP1).await;
+    let serving = wire.traffic.serve_http1();
+    far.write_all(b"body").unwrap();
+    assert!(!times_out(&mut wire).await);
+    drop(serving);
+    far.write_all(b"\r\n").unwrap();
+    assert!(!times_out(&mut wire).await);
+    far.write_all(b"GET").unwrap();
+    assert!(times_out(&mut wire).await);
+}
