@@ -109,6 +109,35 @@ fn leaf_certificates_with_the_ca_flag_are_accepted_and_revoked_ones_rejected() {
     assert!(servers[0].log().contains("remote certificate was revoked"), "{}", servers[0].log());
 }
 
+#[test]
+fn a_crl_is_reloaded_despite_an_invalid_key_and_an_invalid_crl_keeps_the_previous_one() {
+    let ca = TestCa::new("authority");
+    ca.issue("member", &LOCAL);
+    for (name, serial) in [("ann", 7u64), ("bob", 8)] {
+        let mut client = params(name, &[]);
+        client.serial_number = Some(SerialNumber::from(serial));
+        ca.issue_as(name, client);
+    }
+    ca.revoke(1);
+    let (flags, crl) = (ca.mtls_flags("member"), ca.path("revoked.pem"));
+    let member = members(1, &flags.each_ref().map(String::as_str)).remove(0);
+    let mut member = member.with(&format!("--client-crl-file={crl}"));
+    member.run();
+    let url = secure(&member.client_url);
+    let is_admitted = |name| ca.ctl(&QUORATE, &url, Some(name), "get a").0 == Some(0);
+    assert!(is_admitted("ann"));
+
+    fs::copy(ca.path("bob.key"), ca.path("member.key")).unwrap();
+    ca.revoke(7);
+    wait("the revocation", || (!is_admitted("ann")).then_some(()));
+    fs::write(crl, "half a file").unwrap();
+    wait("the warning", || {
+        assert!(is_admitted("bob"));
+        member.log().contains("cannot reload the revocation lists").then_some(())
+    });
+    assert!(!is_admitted("ann"));
+}
+
 /// A client that resumes a session presents no certificate, so an expired one would go unnoticed.
 #[test]
 fn mtls_sessions_are_not_resumed() {

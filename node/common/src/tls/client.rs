@@ -10,19 +10,24 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::reload::Reloaded;
-use super::{Options, explain, files, names, trust};
+use super::trust::{self, Revocations};
+use super::{Options, explain, files, names};
 use crate::stream::Stream;
 
 /// Performs the client side of TLS handshakes.
 pub struct Client {
     config: Arc<Reloaded<ClientConfig>>,
+    revoked: Revocations,
 }
 
 impl Client {
     /// Loads the configured files. `protocol` is offered by ALPN unless it is empty.
     pub fn new(options: Options, protocol: &'static [u8]) -> Result<Self, String> {
         let files = options.files();
-        Ok(Self { config: Reloaded::new(files, move || configure(&options, protocol))? })
+        let revoked = Revocations::new(&options, !options.accepts_any_server)?;
+        let shared = revoked.clone();
+        let load = move || configure(&options, protocol, &shared);
+        Ok(Self { config: Reloaded::new("TLS certificates", files, load)?, revoked })
     }
 
     /// Performs the TLS handshake with `host`.
@@ -37,6 +42,7 @@ impl Client {
             let reason = format!("\"{host}\" is not a valid TLS server name");
             io::Error::new(io::ErrorKind::InvalidData, reason)
         })?;
+        self.revoked.refresh().await;
         let connector = TlsConnector::from(self.config.get().await);
         match connector.connect(name, stream).await {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
@@ -66,12 +72,16 @@ pub fn identity(options: &Options) -> Result<Option<CertifiedKey>, String> {
     Ok(Some(identity))
 }
 
-fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String> {
+fn configure(
+    options: &Options,
+    protocol: &[u8],
+    revoked: &Revocations,
+) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(options.provider())
         .with_protocol_versions(&options.versions.list())
         .map_err(|error| error.to_string())?
         .dangerous()
-        .with_custom_certificate_verifier(trust::server_verifier(options)?);
+        .with_custom_certificate_verifier(trust::server_verifier(options, revoked)?);
     let mut config = match identity(options)? {
         None => builder.with_no_client_auth(),
         Some(identity) => {

@@ -168,7 +168,7 @@ impl Options {
     fn files(&self) -> Vec<PathBuf> {
         let pairs = self.own.iter().chain(&self.outgoing);
         let pairs = pairs.flat_map(|pair| [pair.certificate.clone(), pair.key.clone()]);
-        pairs.chain(self.trusted.clone()).chain(self.revoked.clone()).collect()
+        pairs.chain(self.trusted.clone()).collect()
     }
 }
 

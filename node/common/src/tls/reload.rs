@@ -20,6 +20,8 @@ type Stamp = Option<(u64, u64, i64, i64)>;
 
 /// A value with the function that loads it.
 pub struct Reloaded<T> {
+    /// What the log calls it.
+    name: &'static str,
     files: Vec<PathBuf>,
     load: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
     value: Mutex<Arc<T>>,
@@ -37,6 +39,7 @@ struct State {
 impl<T: Send + Sync + 'static> Reloaded<T> {
     /// Loads the initial value.
     pub fn new(
+        name: &'static str,
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, String> {
@@ -44,7 +47,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         let (stamps, last_check) = (stamps(&files), Instant::now());
         let state = Arc::new(State { stamps, has_failed: false, last_check }.into());
         let value = Mutex::new(Arc::new(load()?));
-        Ok(Arc::new(Self { files, load: Box::new(load), value, state }))
+        Ok(Arc::new(Self { name, files, load: Box::new(load), value, state }))
     }
 
     /// Returns the value, reloading it first if necessary.
@@ -57,6 +60,11 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
             let check = tokio::task::spawn_blocking(move || this.reload_if_needed(&mut state));
             let _ = tokio::time::timeout(CHECK_TIMEOUT, check).await;
         }
+        self.current()
+    }
+
+    /// Returns the value as of the last [`Self::get`].
+    pub fn current(&self) -> Arc<T> {
         Arc::clone(&self.value.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -71,12 +79,11 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         match loaded {
             Ok(value) => {
                 *self.value.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
-                tracing::info!("reloaded the TLS certificates");
+                tracing::info!("reloaded the {}", self.name);
             }
             Err(error) if has_changed => {
-                tracing::warn!(
-                    "cannot reload the TLS certificates, keeping the previous ones: {error}"
-                );
+                let name = self.name;
+                tracing::warn!("cannot reload the {name}, keeping the previous ones: {error}");
             }
             Err(_) => {}
         }
@@ -106,7 +113,7 @@ mod tests {
             1 => Err("permission denied".to_owned()),
             attempt => Ok(attempt),
         };
-        let reloaded = Reloaded::new(vec![file.path().to_owned()], load).unwrap();
+        let reloaded = Reloaded::new("values", vec![file.path().to_owned()], load).unwrap();
         std::fs::write(file.path(), "new").unwrap();
         let reload = || {
             let mut state = reloaded.state.blocking_lock();
@@ -121,7 +128,7 @@ mod tests {
         let (file, disk) =
             (tempfile::NamedTempFile::new().unwrap(), Arc::new(tokio::sync::Mutex::new(1)));
         let (files, shared) = (vec![file.path().to_owned()], Arc::clone(&disk));
-        let new = || Reloaded::new(files, move || Ok(*shared.blocking_lock())).unwrap();
+        let new = || Reloaded::new("values", files, move || Ok(*shared.blocking_lock())).unwrap();
         let reloaded = tokio::task::spawn_blocking(new).await.unwrap();
         let mut hung = disk.lock().await;
         *hung = 2;

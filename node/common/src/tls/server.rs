@@ -11,7 +11,8 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use super::addresses::Addresses;
 use super::reload::Reloaded;
-use super::{Options, explain, files, names, trust};
+use super::trust::{Revocations, Trust};
+use super::{Options, explain, files, names};
 use crate::stream::Stream;
 
 /// The ALPN protocols. gRPC uses the first.
@@ -21,6 +22,7 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct Server {
     /// The configuration, and when its first certificate expires.
     config: Arc<Reloaded<(Arc<ServerConfig>, Option<i64>)>>,
+    revoked: Revocations,
     /// None if addresses are not checked.
     addresses: Option<Addresses>,
 }
@@ -29,8 +31,10 @@ impl Server {
     /// Loads the configured files.
     pub fn new(options: Options) -> Result<Self, String> {
         let (files, addresses) = (options.files(), options.checks_address.then(Addresses::default));
-        let load = move || Ok((Arc::new(configure(&options)?), expiry(&options)));
-        Ok(Self { config: Reloaded::new(files, load)?, addresses })
+        let revoked = Revocations::new(&options, options.asks_clients)?;
+        let shared = revoked.clone();
+        let load = move || Ok((Arc::new(configure(&options, &shared)?), expiry(&options)));
+        Ok(Self { config: Reloaded::new("TLS certificates", files, load)?, revoked, addresses })
     }
 
     /// Returns the Unix time at which the first of the loaded certificates expires.
@@ -41,6 +45,7 @@ impl Server {
 
     /// Performs the TLS handshake, and verifies the client's address if configured.
     pub async fn accept(&self, stream: Stream) -> Result<Stream, String> {
+        self.revoked.refresh().await;
         let acceptor = TlsAcceptor::from(Arc::clone(&self.config.get().await.0));
         let stream = acceptor.accept(stream).await.map_err(|error| explain(&error))?;
         let (socket, session) = stream.get_ref();
@@ -63,13 +68,13 @@ fn expiry(options: &Options) -> Option<i64> {
     own.chain(options.trusted.as_ref().and_then(|path| times(path).max())).min()
 }
 
-fn configure(options: &Options) -> Result<ServerConfig, String> {
+fn configure(options: &Options, revoked: &Revocations) -> Result<ServerConfig, String> {
     let Some(pair) = &options.own else { return Err("no certificate is configured".to_owned()) };
     let builder = ServerConfig::builder_with_provider(options.provider())
         .with_protocol_versions(&options.versions.list())
         .map_err(|error| error.to_string())?;
     let builder = if options.asks_clients {
-        builder.with_client_cert_verifier(trust::Trust::new(options)?)
+        builder.with_client_cert_verifier(Trust::new(options, revoked)?)
     } else {
         builder.with_no_client_auth()
     };

@@ -2,6 +2,7 @@
 //! it must not be revoked, and its name must be allowed. All ports and clients use this verifier.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::{
@@ -16,6 +17,7 @@ use tokio_rustls::rustls::{
 use super::chain::{self, Anchor, Purpose};
 use super::explain::rejection;
 use super::names::{IssuerAndSerial, common_name, is_for_host, issuer_and_serial, names_in};
+use super::reload::Reloaded;
 use super::{Allowed, Options, files, signatures};
 
 /// Verifies client and server certificates.
@@ -25,21 +27,57 @@ pub struct Trust {
     /// The subjects of `trusted`, by which a client selects its certificate.
     hints: Vec<DistinguishedName>,
     allowed: Allowed,
-    revoked: BTreeSet<IssuerAndSerial>,
+    revoked: Revocations,
 }
+
+/// The revoked certificates. They reload on their own, so that another invalid file cannot delay a
+/// revocation.
+#[derive(Clone, Default)]
+pub struct Revocations(Option<Arc<Reloaded<BTreeSet<IssuerAndSerial>>>>);
 
 /// Accepts any server certificate. The server must still hold its key.
 #[derive(Debug)]
 struct AnyServer;
 
 /// Returns the verifier for outgoing connections.
-pub fn server_verifier(options: &Options) -> Result<Arc<dyn ServerCertVerifier>, String> {
-    Ok(if options.accepts_any_server { Arc::new(AnyServer) } else { Trust::new(options)? })
+pub fn server_verifier(
+    options: &Options,
+    revoked: &Revocations,
+) -> Result<Arc<dyn ServerCertVerifier>, String> {
+    Ok(if options.accepts_any_server { Arc::new(AnyServer) } else { Trust::new(options, revoked)? })
+}
+
+impl Revocations {
+    /// Reads the CRL file, if there is one and certificates are `verified`.
+    pub fn new(options: &Options, verified: bool) -> Result<Self, String> {
+        let Some(path) = options.revoked.clone().filter(|_| verified) else {
+            return Ok(Self(None));
+        };
+        let files = vec![path.clone()];
+        Ok(Self(Some(Reloaded::new("revocation lists", files, move || files::revoked(&path))?)))
+    }
+
+    /// Reloads the file if it has changed. Call it before each handshake.
+    pub async fn refresh(&self) {
+        if let Some(revoked) = &self.0 {
+            revoked.get().await;
+        }
+    }
+
+    fn contains(&self, serial: &IssuerAndSerial) -> bool {
+        self.0.as_ref().is_some_and(|revoked| revoked.current().contains(serial))
+    }
+}
+
+impl fmt::Debug for Revocations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Revocations").finish_non_exhaustive()
+    }
 }
 
 impl Trust {
-    /// Reads the CA and CRL files.
-    pub fn new(options: &Options) -> Result<Arc<Self>, String> {
+    /// Reads the CA file.
+    pub fn new(options: &Options, revoked: &Revocations) -> Result<Arc<Self>, String> {
         let trusted = files::authorities(options.trusted.as_deref())?;
         if trusted.is_empty() {
             let reason =
@@ -48,8 +86,7 @@ impl Trust {
         }
         let trusted: Vec<_> = trusted.into_iter().filter_map(Anchor::new).collect();
         let hints = trusted.iter().map(|anchor| anchor.subject.clone().into()).collect();
-        let revoked = options.revoked.as_deref().map(files::revoked).transpose()?;
-        let (allowed, revoked) = (options.allowed.clone(), revoked.unwrap_or_default());
+        let (allowed, revoked) = (options.allowed.clone(), revoked.clone());
         Ok(Arc::new(Self { trusted, hints, allowed, revoked }))
     }
 
