@@ -349,7 +349,9 @@ impl Client {
     /// Discards the token if `message` rejects it. Returns true in that case, so that the caller
     /// can retry.
     pub fn drop_refused_token(&self, message: &str) -> bool {
-        let Some(login) = &self.login else { return false };
+        let Some(login) = self.login.as_ref().filter(|it| it.can_authenticate()) else {
+            return false;
+        };
         let is_rejected = credentials::is_refused_token(message);
         if is_rejected {
             login.forget();

@@ -37,6 +37,8 @@ pub struct Login {
     name: String,
     /// The prompt for a missing password.
     prompt: &'static str,
+    /// Whether the token was given instead of a password, so that no other can be obtained.
+    has_fixed_token: bool,
     state: Arc<Mutex<State>>,
 }
 
@@ -68,8 +70,22 @@ impl Login {
         };
         let state = State { password: password.map(Password::new), token: None };
         let state = Arc::new(Mutex::new(state));
-        let login = Self { name: name.to_owned(), prompt: "Password: ", state };
+        let login =
+            Self { name: name.to_owned(), prompt: "Password: ", has_fixed_token: false, state };
         (!name.is_empty()).then_some(login)
+    }
+
+    /// Uses a token that another program has issued. Returns `None` unless it is printable ASCII.
+    #[doc(hidden)]
+    pub fn of_token(token: &str) -> Option<Self> {
+        let token = Token::new(token).ok().filter(|_| token.is_ascii())?;
+        let state = Arc::new(Mutex::new(State { password: None, token: Some(token) }));
+        Some(Self { name: String::new(), prompt: "", has_fixed_token: true, state })
+    }
+
+    /// Whether a rejected token can be replaced.
+    pub(crate) fn can_authenticate(&self) -> bool {
+        !self.has_fixed_token
     }
 
     /// Sets the password prompt.
@@ -80,6 +96,9 @@ impl Login {
     /// Prompts for the password unless it is known. Returns false if it is empty, in which case
     /// calls are unauthenticated, as in etcdctl.
     pub fn ask_password(&self) -> Result<bool, Failure> {
+        if self.has_fixed_token {
+            return Ok(true);
+        }
         let mut state = self.state();
         let password = match state.password.take() {
             Some(password) => password,
@@ -117,7 +136,9 @@ impl Login {
 
     /// Discards the token, so that the next call authenticates again.
     pub fn forget(&self) {
-        self.state().token = None;
+        if self.can_authenticate() {
+            self.state().token = None;
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

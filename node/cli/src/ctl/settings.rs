@@ -17,7 +17,8 @@ use super::flags::{Flag, Flags, Kind};
 use crate::output::Format;
 
 /// The global flags.
-pub static GLOBAL: [Flag; 21] = [
+pub static GLOBAL: [Flag; 22] = [
+    Flag::new("auth-jwt-token", Kind::Text, "", "token to use instead of --user and --password"),
     Flag::new("cacert", Kind::Text, "", "CA bundle for verifying server certificates"),
     Flag::new("cert", Kind::Text, "", "TLS client certificate file"),
     Flag::new("command-timeout", Kind::Duration, "5s", "timeout for short-running commands"),
@@ -111,7 +112,7 @@ impl Settings {
             is_timeout_given: flags.is_given("command-timeout"),
             keepalive_time: flags.duration("keepalive-time"),
             keepalive_timeout: flags.duration("keepalive-timeout"),
-            login: Login::new(flags.text("user"), flags.text("password")),
+            login: login(flags)?,
         };
         Ok(Self { client, format, hex: flags.bool("hex") })
     }
@@ -132,10 +133,24 @@ impl Settings {
     }
 }
 
-/// Returns a flag's value with any password removed.
+fn login(flags: &Flags) -> Result<Option<Login>, Failure> {
+    // A token that was read from a file may end with a line break.
+    let token = flags.text("auth-jwt-token").trim_start_matches('\u{feff}').trim();
+    let (user, password) = (flags.text("user"), flags.text("password"));
+    if token.is_empty() {
+        return Ok(Login::new(user, password));
+    }
+    let invalid = |reason| Failure::new(Exit::Arguments, format!("--auth-jwt-token {reason}"));
+    if !user.is_empty() || !password.is_empty() {
+        return Err(invalid("cannot be combined with --user or --password"));
+    }
+    Login::of_token(token).map(Some).ok_or_else(|| invalid("must be one line of ASCII text"))
+}
+
+/// Returns a flag's value with any password or token removed.
 fn redacted<'a>(flag: &Flag, value: &'a str) -> &'a str {
     match flag.name {
-        "password" if !value.is_empty() => "(hidden)",
+        "password" | "auth-jwt-token" if !value.is_empty() => "(hidden)",
         "user" => value.split(':').next().unwrap_or_default(),
         _ => value,
     }
@@ -242,6 +257,18 @@ mod tests {
             .map(|name| GLOBAL.iter().find(|flag| flag.name == name).expect("a global flag"));
         assert_eq!((redacted(password, ""), redacted(password, "secret")), ("", "(hidden)"));
         assert_eq!((redacted(user, "root"), redacted(user, "root:secret")), ("root", "root"));
+    }
+
+    #[test]
+    fn a_token_excludes_a_user_and_is_not_shown() {
+        let given = settings(&[], &[("ETCDCTL_AUTH_JWT_TOKEN", "secret\r\n")]).unwrap();
+        assert!(given.login.as_ref().is_some_and(|login| login.known().is_some()));
+        assert!(!format!("{given:?}").contains("secret"));
+        assert_eq!(redacted(&GLOBAL[0], "secret"), "(hidden)");
+        for args in [["--auth-jwt-token=secret", "--user=a"], ["--auth-jwt-token", "secret\nb"]] {
+            let failure = settings(&args, &[]).unwrap_err();
+            assert!(failure.exit == Exit::Arguments && !format!("{failure:?}").contains("secret"));
+        }
     }
 
     #[test]
