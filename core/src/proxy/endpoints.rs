@@ -11,6 +11,9 @@
 //! member while it is healthy ([`Endpoints::next_sticky`]), so that its clients' reads do not go
 //! back in time.
 //!
+//! A partitioned member fails a request only after seconds, and clients may all give up sooner. So
+//! a call that ends without a response makes the proxy check that member with a request of its own.
+//!
 //! Difference from etcd: if no endpoint is healthy, etcd's gateway rejects all clients until its
 //! next retry, up to a minute later. Here, each new connection tries them again.
 //!
@@ -23,6 +26,9 @@ use alloc::vec::Vec;
 
 use crate::random::Random;
 use crate::types::Ticks;
+
+/// The minimum time between two checks of an endpoint whose calls are abandoned.
+const CHECK_INTERVAL: Ticks = Ticks::from_millis(1000);
 
 /// An endpoint, with a priority and weight as in a DNS SRV record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,6 +62,9 @@ pub struct Endpoints {
     turn: usize,
     /// The sticky endpoint.
     current: Option<Arc<str>>,
+    /// Whether a call to it was abandoned since its last check, and when the next may start.
+    is_suspect: bool,
+    next_check: Ticks,
 }
 
 #[derive(Clone, Debug)]
@@ -90,7 +99,15 @@ impl Endpoints {
         let mut random = Random::new(seed);
         // Several proxies with the same list begin at different endpoints.
         let turn = if all.is_empty() { 0 } else { random.below(all.len() as u64) as usize };
-        Self { all, retry_delay, random, turn, current: None }
+        Self {
+            all,
+            retry_delay,
+            random,
+            turn,
+            current: None,
+            is_suspect: false,
+            next_check: Ticks(0),
+        }
     }
 
     /// Replaces the list. Endpoints that remain keep their health.
@@ -151,8 +168,32 @@ impl Endpoints {
             return Some(Arc::clone(current));
         }
         let next = self.next(tried)?;
+        self.is_suspect &= self.current.as_ref() == Some(&next);
         self.current = Some(Arc::clone(&next));
         Some(next)
+    }
+
+    /// Records a call that was canceled or timed out before its response.
+    #[doc(hidden)]
+    pub fn abandoned(&mut self, address: &str) {
+        self.is_suspect |= self.current.as_deref() == Some(address) && self.all.len() > 1;
+    }
+
+    /// Returns when the sticky endpoint needs a check, if it does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn check_due_at(&self) -> Option<Ticks> {
+        self.is_suspect.then_some(self.next_check)
+    }
+
+    /// Returns the endpoint to check now, if any. If it does not serve, call [`Self::failed`].
+    #[doc(hidden)]
+    pub fn begin_check(&mut self, now: Ticks) -> Option<Arc<str>> {
+        if self.check_due_at()? > now {
+            return None;
+        }
+        (self.is_suspect, self.next_check) = (false, Ticks(now.0 + CHECK_INTERVAL.0));
+        self.current.clone()
     }
 
     /// Marks an endpoint as failed. Returns whether it was healthy before.

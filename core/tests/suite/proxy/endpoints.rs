@@ -45,3 +45,19 @@ fn a_possibly_executed_request_is_retried_only_if_that_is_safe() {
     assert_eq!(all.map(|trouble| trouble.allows_repeat(false)), [true, false, false]);
     assert_eq!(all.map(|trouble| trouble.allows_repeat(true)), [true; 3]);
 }
+
+#[test]
+fn abandoned_calls_cause_one_check_per_second_of_the_member_in_use() {
+    let mut endpoints = Endpoints::new(["a", "b"].map(Endpoint::new).to_vec(), Ticks(3000), 1);
+    let used = endpoints.next_sticky(&[]).unwrap();
+    assert_eq!(endpoints.begin_check(Ticks(0)), None);
+    let checks = (0..250).filter(|now| {
+        endpoints.abandoned(&used);
+        endpoints.begin_check(Ticks(*now)).is_some_and(|checked| checked == used)
+    });
+    assert_eq!(checks.collect::<Vec<_>>(), [0, 100, 200]);
+    endpoints.failed(&used, Ticks(250));
+    assert_ne!(endpoints.next_sticky(&[]), Some(Arc::clone(&used)));
+    endpoints.abandoned(&used);
+    assert_eq!(endpoints.check_due_at(), None);
+}

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, HOST, TRANSFER_ENCODING};
-use http::uri::PathAndQuery;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::{Body as HttpBody, Incoming};
@@ -29,11 +28,9 @@ use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
+use super::upstream::{HEALTH_KEY, RANGE};
 use super::{Proxy, watch};
 
-/// The key that health checks read. It need not exist.
-const KEY: &str = "a";
-static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 const HOP_BY_HOP_HEADERS: [HeaderName; 2] = [CONNECTION, TRANSFER_ENCODING];
@@ -79,7 +76,7 @@ impl HttpEndpoints {
     }
 
     async fn check_read(&self) -> Result<(), String> {
-        let range = RangeRequest { key: KEY.into(), limit: 1, ..RangeRequest::default() };
+        let range = RangeRequest { key: HEALTH_KEY.into(), limit: 1, ..RangeRequest::default() };
         let range = range.encode_to_vec().into();
         let metadata = MetadataMap::new();
         let read = self.proxy.upstream.unary(&RANGE, &metadata, range, true);
@@ -94,7 +91,7 @@ impl HttpEndpoints {
     }
 
     async fn check_watch(&self) -> Result<(), String> {
-        let created = timeout(WATCH_TIMEOUT, watch::can_watch(&self.proxy, KEY)).await;
+        let created = timeout(WATCH_TIMEOUT, watch::can_watch(&self.proxy, HEALTH_KEY)).await;
         if created == Ok(true) { Ok(()) } else { Err("WATCH TIMEOUT".to_owned()) }
     }
 

@@ -169,6 +169,8 @@ async fn serve(config: Config) -> Result<(), String> {
     let clients = ProxyPort::new(Arc::clone(&proxy), http);
     let clients = tokio::spawn(port.serve(clients, connections, settings, shutdown));
     tokio::spawn(cluster::sync_endpoints(Arc::clone(&proxy), config.sync_interval));
+    let checking = Arc::clone(&proxy);
+    tokio::spawn(async move { checking.upstream.check_after_abandoned_calls().await });
     let registration = tokio::spawn(cluster::register(Arc::clone(&proxy)));
     let listen: Vec<String> = config.listen.iter().map(ToString::to_string).collect();
     tracing::info!(address = listen.join(","), "started gRPC proxy");

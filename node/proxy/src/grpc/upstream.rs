@@ -14,15 +14,20 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
+use prost::Message as _;
 use quorate_client::client::{dial_target, endpoint};
 use quorate_client::connector::{Connector, LastTlsError, Watched};
+use quorate_client::credentials::require_leader;
 use quorate_client::failure::Failure;
 use quorate_client::settings::Settings;
 use quorate_client::status::{is_of_learner, is_unprocessed};
 use quorate_common::causes::cause_of;
+use quorate_common::clock::TICK;
+use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::proxy::{Endpoint, Endpoints, UpstreamFailure};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::Stream;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
@@ -47,12 +52,19 @@ const HOP_BY_HOP_HEADERS: [&str; 7] = [
 /// uses up one stream window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
+pub static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
+/// The key that health checks read. It need not exist.
+pub const HEALTH_KEY: &str = "a";
+/// How long a member has for the read that checks it. Its own timeout is longer.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The members, and the connections to them.
 pub struct Upstream {
     endpoints: Mutex<Endpoints>,
     channels: Mutex<BTreeMap<Arc<str>, Channel>>,
     /// Held by the caller that is waiting for a dial.
     dialling: tokio::sync::Mutex<Dials>,
+    has_abandoned_call: Notify,
     settings: Settings,
     limits: MessageLimits,
     clock: Clock,
@@ -84,6 +96,22 @@ struct ConnectedMember {
     channel: Channel,
 }
 
+/// Reports a call as abandoned when it is dropped, unless the member has responded.
+struct PendingCall<'a> {
+    upstream: &'a Upstream,
+    address: &'a str,
+    has_response: bool,
+}
+
+impl Drop for PendingCall<'_> {
+    fn drop(&mut self) {
+        if !self.has_response {
+            lock(&self.upstream.endpoints).abandoned(self.address);
+            self.upstream.has_abandoned_call.notify_one();
+        }
+    }
+}
+
 impl Upstream {
     /// Creates a client for the endpoints in `settings`. A failed member becomes eligible again
     /// after `pause`.
@@ -103,6 +131,7 @@ impl Upstream {
             endpoints: Mutex::new(endpoints),
             channels: Mutex::default(),
             dialling: tokio::sync::Mutex::default(),
+            has_abandoned_call: Notify::new(),
             settings,
             limits,
             clock,
@@ -208,6 +237,35 @@ impl Upstream {
         self.record_failure(address, classify(status));
     }
 
+    /// Leaves a member that does not serve, even if no client waits for its error. Never returns.
+    pub async fn check_after_abandoned_calls(&self) {
+        loop {
+            let Some(due) = lock(&self.endpoints).check_due_at() else {
+                self.has_abandoned_call.notified().await;
+                continue;
+            };
+            sleep(TICK * due.0.saturating_sub(self.clock.now().0) as u32).await;
+            let Some(address) = lock(&self.endpoints).begin_check(self.clock.now()) else {
+                continue;
+            };
+            let Some(channel) = lock(&self.channels).get(&address).cloned() else { continue };
+            let failure = timeout(CHECK_TIMEOUT, self.check(channel)).await;
+            self.record_failure(&address, failure.unwrap_or(Some(UpstreamFailure::Unserved)));
+        }
+    }
+
+    /// Reads linearizably. A member without a leader rejects that at once, even without a token.
+    async fn check(&self, channel: Channel) -> Option<UpstreamFailure> {
+        let range = RangeRequest { key: HEALTH_KEY.into(), count_only: true, ..Default::default() };
+        let request = require_leader(Request::new(Bytes::from(range.encode_to_vec())));
+        let mut member = self.client(channel);
+        let read = async {
+            ready(&mut member).await?;
+            member.unary(request, RANGE.clone(), RawCodec).await
+        };
+        classify(&read.await.err()?)
+    }
+
     /// Sends a message to the members in turn, until one responds.
     async fn call<T, F>(
         &self,
@@ -246,7 +304,12 @@ impl Upstream {
                 }
                 return Err(client_status(status));
             };
-            let status = match call(channel).await {
+            let mut pending =
+                PendingCall { upstream: self, address: &address, has_response: false };
+            let result = call(channel).await;
+            pending.has_response = !result.as_ref().is_err_and(is_timeout);
+            drop(pending);
+            let status = match result {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
@@ -391,6 +454,11 @@ fn classify(status: &Status) -> Option<UpstreamFailure> {
     } else {
         (status.code() == Code::Unavailable).then_some(UpstreamFailure::Unserved)
     }
+}
+
+/// Whether the client's deadline has expired, here or at the member.
+fn is_timeout(status: &Status) -> bool {
+    matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
 }
 
 /// Translates tonic's transport errors into statuses that a client understands.
