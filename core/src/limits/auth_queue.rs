@@ -9,14 +9,17 @@
 //! Password hashing is deliberately slow, to protect stolen hashes, so a client that guesses
 //! passwords could starve the others. Sources therefore take turns, and a failure delays only the
 //! same user from the same source. The backoff is capped, so that a client that shares a source
-//! with an attacker is not locked out.
+//! with an attacker is not locked out. A [repeated](WrongPasswords) wrong password is rejected
+//! after its own backoff, and takes no turn.
 //!
 //! Invariants:
 //! - Concurrent checks never exceed the limit, and each source runs at most one.
 //! - The queues and the failure history are bounded, whatever clients send.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
 
+use super::wrong_passwords::{Guess, WrongPasswords};
 use crate::digest::Digest;
 use crate::types::Ticks;
 
@@ -58,6 +61,11 @@ pub struct AuthQueue {
     waiting: BTreeMap<Source, VecDeque<(Attempt, User)>>,
     running: BTreeMap<Attempt, (Source, User)>,
     failures: BTreeMap<(Source, User), Failures>,
+    /// The passwords of waiting and running attempts, if the driver has supplied them.
+    guesses: BTreeMap<Attempt, Guess>,
+    wrong: WrongPasswords<(Source, User)>,
+    /// The attempts to reject without a check, each with its delay.
+    repeats: Vec<(Attempt, Ticks)>,
     /// The source that had the last turn.
     last: Option<Source>,
 }
@@ -80,6 +88,9 @@ impl AuthQueue {
             waiting: BTreeMap::new(),
             running: BTreeMap::new(),
             failures: BTreeMap::new(),
+            guesses: BTreeMap::new(),
+            wrong: WrongPasswords::new(),
+            repeats: Vec::new(),
             last: None,
         }
     }
@@ -102,9 +113,7 @@ impl AuthQueue {
         }
         let allows_burst = self.waiting.values().map(VecDeque::len).sum::<usize>() < BURST;
         let queue = self.waiting.entry(source).or_default();
-        let mut digest = Digest::new(0);
-        digest.bytes(user.as_bytes());
-        let user = digest.finish();
+        let user = hash_name(user);
         let has_failed = self.failures.contains_key(&(source, user));
         let is_repeated = has_failed && queue.iter().any(|(_, waiting)| *waiting == user);
         let limit = match (is_repeated, allows_burst) {
@@ -117,6 +126,32 @@ impl AuthQueue {
         }
         queue.push_back((attempt, user));
         Ok(())
+    }
+
+    /// Like [`Self::arrive`], but an attempt with a known wrong password goes to
+    /// [`Self::take_repeats`] instead, now or as soon as that is known.
+    #[doc(hidden)]
+    pub fn arrive_with(
+        &mut self,
+        attempt: Attempt,
+        source: Source,
+        user: &str,
+        guess: Guess,
+    ) -> Result<(), AuthQueueFull> {
+        let key = (source, hash_name(user));
+        if self.wrong.contains(key, guess) {
+            self.reject_repeat(attempt, key, guess);
+            return Ok(());
+        }
+        self.arrive(attempt, source, user)?;
+        self.guesses.insert(attempt, guess);
+        Ok(())
+    }
+
+    /// Takes the attempts that have repeated a wrong password, each with the delay of its rejection.
+    #[doc(hidden)]
+    pub fn take_repeats(&mut self) -> Vec<(Attempt, Ticks)> {
+        core::mem::take(&mut self.repeats)
     }
 
     /// Starts and returns the next attempt whose password should be checked, if one is due.
@@ -143,24 +178,51 @@ impl AuthQueue {
     /// Records the result of a check.
     pub fn finish(&mut self, attempt: Attempt, succeeded: bool) {
         let Some(key) = self.running.remove(&attempt) else { return };
+        let guess = self.guesses.remove(&attempt);
         if succeeded {
             self.failures.remove(&key);
             return;
         }
         self.evict_failures();
         let before = self.failures.get(&key).map_or(0, |failures| failures.count);
-        let backoff = BACKOFF.0.0.saturating_mul(1 << before.min(16)).min(BACKOFF.1.0);
-        let failures = Failures { count: before + 1, until: Ticks(self.now.0 + backoff) };
-        self.failures.insert(key, failures);
+        let until = Ticks(self.now.0 + backoff(before).0);
+        self.failures.insert(key, Failures { count: before + 1, until });
+        if let Some(guess) = guess {
+            self.wrong.record(key, guess, self.now);
+            self.reject_waiting_repeats(key, guess);
+        }
+    }
+
+    fn reject_waiting_repeats(&mut self, key @ (source, user): (Source, User), guess: Guess) {
+        let queue = self.waiting.remove(&source).unwrap_or_default();
+        let (repeats, others): (VecDeque<_>, _) = queue.into_iter().partition(|(attempt, name)| {
+            *name == user && self.guesses.get(attempt) == Some(&guess)
+        });
+        if !others.is_empty() {
+            self.waiting.insert(source, others);
+        }
+        for (attempt, _) in repeats {
+            self.guesses.remove(&attempt);
+            self.reject_repeat(attempt, key, guess);
+        }
+    }
+
+    fn reject_repeat(&mut self, attempt: Attempt, key: (Source, User), guess: Guess) {
+        let failures = self.wrong.record(key, guess, self.now);
+        self.repeats.push((attempt, backoff(failures.saturating_sub(1))));
     }
 
     /// Releases a started attempt without a result.
     pub fn skip(&mut self, attempt: Attempt) {
         self.running.remove(&attempt);
+        self.guesses.remove(&attempt);
     }
 
     /// Dequeues the attempt of a disconnected client. A running check continues.
     pub fn leave(&mut self, attempt: Attempt) {
+        if !self.running.contains_key(&attempt) {
+            self.guesses.remove(&attempt);
+        }
         self.waiting.retain(|_, queue| {
             queue.retain(|(waiting, _)| *waiting != attempt);
             !queue.is_empty()
@@ -199,4 +261,15 @@ impl AuthQueue {
             }
         }
     }
+}
+
+fn hash_name(user: &str) -> User {
+    let mut digest = Digest::new(0);
+    digest.bytes(user.as_bytes());
+    digest.finish()
+}
+
+/// Returns the backoff after a failure that follows `earlier` ones.
+fn backoff(earlier: u32) -> Ticks {
+    Ticks(BACKOFF.0.0.saturating_mul(1 << earlier.min(16)).min(BACKOFF.1.0))
 }

@@ -7,6 +7,7 @@ mod log_buffer;
 mod queue_load;
 mod response_memory;
 mod send_windows;
+mod wrong_passwords;
 
 pub use auth_queue::{Attempt, AuthQueue, AuthQueueFull, Source};
 pub use connections::{Connections, Entered, Full, Shares, TooFewDescriptors};
@@ -22,6 +23,8 @@ pub use queue_load::Load;
 pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 #[doc(hidden)]
 pub use send_windows::{SendProgress, SendWindows};
+#[doc(hidden)]
+pub use wrong_passwords::Guess;
 
 pub use crate::compat::renamed::limits::*;
 #[allow(deprecated)]

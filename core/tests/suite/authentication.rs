@@ -1,6 +1,6 @@
 //! The queue of authentication requests.
 
-use quorate_core::limits::{Attempt, AuthQueue, AuthQueueFull, Source};
+use quorate_core::limits::{Attempt, AuthQueue, AuthQueueFull, Guess, Source};
 use quorate_core::types::Ticks;
 use quorate_testkit::authentication::{A, arrive, world};
 
@@ -96,4 +96,55 @@ fn the_failure_table_is_bounded() {
 #[test]
 fn scheduling_is_fair_for_random_arrivals() {
     (0..200).for_each(world);
+}
+
+/// Checks every attempt that is due. Only password 0 is right.
+fn check_all(queue: &mut AuthQueue, passwords: &[u8]) -> Vec<u64> {
+    let check = || {
+        let attempt = queue.begin()?;
+        queue.finish(attempt, passwords[attempt.0 as usize] == 0);
+        Some(attempt.0)
+    };
+    std::iter::from_fn(check).collect()
+}
+
+#[test]
+fn a_repeated_wrong_password_is_delayed_but_takes_no_turn() {
+    let (mut queue, passwords) = (AuthQueue::new(1), [1, 1, 1, 0, 1, 1, 1, 0]);
+    let mut attempts = 0..;
+    let mut arrive = |queue: &mut AuthQueue, count| {
+        for n in attempts.by_ref().take(count) {
+            queue.arrive_with(Attempt(n), A, "ann", Guess([passwords[n as usize]; 16])).unwrap();
+        }
+    };
+    arrive(&mut queue, 4);
+    assert_eq!(check_all(&mut queue, &passwords), [0]);
+    assert_eq!(queue.take_repeats(), [(Attempt(1), Ticks(10)), (Attempt(2), Ticks(20))]);
+    queue.tick(Ticks(10));
+    assert_eq!(check_all(&mut queue, &passwords), [3]);
+    // The success has not made the old password unknown.
+    arrive(&mut queue, 4);
+    let delays: Vec<u64> = queue.take_repeats().iter().map(|(_, delay)| delay.0).collect();
+    assert_eq!((delays, check_all(&mut queue, &passwords)), (vec![40, 80, 100], vec![7]));
+}
+
+#[test]
+fn distinct_guesses_keep_their_backoff_and_only_the_latest_are_remembered() {
+    let (mut queue, passwords): (_, Vec<u8>) = (AuthQueue::new(1), (1..=12).collect());
+    for (n, password) in (0..).zip(&passwords) {
+        queue.arrive_with(Attempt(n), A, "ann", Guess([*password; 16])).unwrap();
+    }
+    for (n, pause) in (0..).zip([10, 20, 40, 80].into_iter().chain([100; 8])) {
+        assert_eq!(check_all(&mut queue, &passwords), [n]);
+        queue.tick(Ticks(pause - 1));
+        assert_eq!(queue.begin(), None);
+        queue.tick(Ticks(1));
+    }
+    for (source, user, password, is_repeat) in
+        [(A, "ann", 5, true), (A, "ann", 4, false), (B, "ann", 5, false), (A, "bob", 5, false)]
+    {
+        queue.arrive_with(Attempt(99), source, user, Guess([password; 16])).unwrap();
+        assert_eq!(queue.take_repeats().len(), usize::from(is_repeat), "{user} {password}");
+        queue.leave(Attempt(99));
+    }
 }

@@ -7,14 +7,16 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
 use quorate_common::clock::{TICK, passed};
 use quorate_common::logging::throttle::Throttle;
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{Attempt, AuthQueue, Source};
+use quorate_core::limits::{Attempt, AuthQueue, Guess, Source};
 use quorate_core::store::PasswordHash;
+use quorate_core::types::Ticks;
 use tokio::sync::oneshot;
 use tonic::Status;
-use tracing::field::display;
 
 /// The maximum password length in bytes. bcrypt ignores the rest.
 const MAX_PASSWORD_LEN: usize = 72;
@@ -26,6 +28,8 @@ pub struct Passwords(Arc<Shared>);
 struct Shared {
     queue: Mutex<Queue>,
     cost: u32,
+    /// The random key of the hashes by which the queue recognizes a repeated password.
+    guess_key: hmac::Key,
     /// Throttles the warnings about wrong passwords.
     failure_log: Throttle,
 }
@@ -33,10 +37,17 @@ struct Shared {
 struct Queue {
     scheduler: AuthQueue,
     clock: Instant,
-    waiters: BTreeMap<Attempt, oneshot::Sender<()>>,
+    waiters: BTreeMap<Attempt, oneshot::Sender<Turn>>,
     last_attempt: u64,
     /// When the next timer fires to start delayed attempts.
     timer: Option<Instant>,
+}
+
+/// How the wait of an attempt ends.
+enum Turn {
+    Check,
+    /// Its password is known to be wrong.
+    RejectAfter(Ticks),
 }
 
 /// A password that a client has sent.
@@ -67,7 +78,10 @@ impl Passwords {
             last_attempt: 0,
             timer: None,
         };
-        Self(Arc::new(Shared { queue: Mutex::new(queue), cost, failure_log: Throttle::default() }))
+        let guess_key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new())
+            .expect("the system has random numbers");
+        let failure_log = Throttle::default();
+        Self(Arc::new(Shared { queue: Mutex::new(queue), cost, guess_key, failure_log }))
     }
 
     /// Hashes a new password.
@@ -87,12 +101,16 @@ impl Passwords {
         check: &PasswordCheck,
         hash: Option<&PasswordHash>,
     ) -> Result<bool, Unavailable> {
-        let (mut slot, begin) = self.enqueue(check)?;
-        self.start_due();
-        begin.await.map_err(|_| Unavailable::Stopped)?;
         let hash = hash.filter(|hash| !hash.0.is_empty());
+        let (mut slot, turn) = self.enqueue(check, hash)?;
+        self.start_due();
         // Do not log an unknown user name, which may be a password typed into the wrong field.
-        let (user, from) = (hash.map(|_| check.user.clone()), check.from.map(display));
+        let (user, from) = (hash.map(|_| check.user.clone()), check.from);
+        if let Turn::RejectAfter(delay) = turn.await.map_err(|_| Unavailable::Stopped)? {
+            self.log_failure(user, from);
+            tokio::time::sleep(TICK * delay.0 as u32).await;
+            return Ok(false);
+        }
         let hash = hash.and_then(|hash| String::from_utf8(hash.0.to_vec()).ok());
         let (password, cost) = (check.password.clone(), self.0.cost);
         let passwords = self.clone();
@@ -104,8 +122,8 @@ impl Passwords {
                 Some(hash) => bcrypt::verify(password, &hash).unwrap_or(false),
                 None => bcrypt::hash(password, cost).is_err(),
             };
-            if !is_valid && let Some(suppressed) = passwords.0.failure_log.line() {
-                tracing::warn!(user, from, "invalid password{suppressed}");
+            if !is_valid {
+                passwords.log_failure(user, from);
             }
             passwords.with_queue(|queue| queue.scheduler.finish(attempt, is_valid));
             passwords.start_due();
@@ -114,15 +132,32 @@ impl Passwords {
         checked.await.map_err(|_| Unavailable::Stopped)
     }
 
+    fn log_failure(&self, user: Option<String>, from: Option<IpAddr>) {
+        if let Some(suppressed) = self.0.failure_log.line() {
+            tracing::warn!(user, from = from.map(display), "invalid password{suppressed}");
+        }
+    }
+
+    fn guess(&self, password: &str, hash: Option<&PasswordHash>) -> Guess {
+        let hash = hash.map_or(&[][..], |hash| &hash.0);
+        let mut context = hmac::Context::with_key(&self.0.guess_key);
+        for part in [&hash.len().to_le_bytes(), hash, password.as_bytes()] {
+            context.update(part);
+        }
+        Guess(*context.sign().as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
     fn enqueue(
         &self,
         check: &PasswordCheck,
-    ) -> Result<(QueuedAttempt<'_>, oneshot::Receiver<()>), Unavailable> {
-        let (sender, begin) = oneshot::channel();
+        hash: Option<&PasswordHash>,
+    ) -> Result<(QueuedAttempt<'_>, oneshot::Receiver<Turn>), Unavailable> {
+        let ((sender, begin), guess) = (oneshot::channel(), self.guess(&check.password, hash));
         let attempt = self.with_queue(|queue| {
             queue.last_attempt += 1;
             let attempt = Attempt(queue.last_attempt);
-            let arrived = queue.scheduler.arrive(attempt, source(check.from), &check.user);
+            let arrived =
+                queue.scheduler.arrive_with(attempt, source(check.from), &check.user, guess);
             arrived.map_err(|_| Unavailable::TooManyRequests)?;
             queue.waiters.insert(attempt, sender);
             Ok(attempt)
@@ -133,8 +168,12 @@ impl Passwords {
     /// Starts the attempts that are due, and sets a timer for the next delayed one.
     fn start_due(&self) {
         let due = self.with_queue(|queue| {
+            for (attempt, delay) in queue.scheduler.take_repeats() {
+                // The client may have disconnected.
+                _ = queue.waiters.remove(&attempt).map(|slot| slot.send(Turn::RejectAfter(delay)));
+            }
             while let Some(attempt) = queue.scheduler.begin() {
-                let begun = queue.waiters.remove(&attempt).map(|slot| slot.send(()));
+                let begun = queue.waiters.remove(&attempt).map(|slot| slot.send(Turn::Check));
                 if !matches!(begun, Some(Ok(()))) {
                     queue.scheduler.skip(attempt); // The client has disconnected.
                 }
@@ -195,11 +234,25 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_wrong_password_is_remembered_until_the_stored_hash_changes() {
+        let passwords = Passwords::new(4);
+        let hash =
+            async |text: &str| PasswordHash(passwords.hash(text.into()).await.unwrap().into());
+        let (before, after) = (hash("spring").await, hash("autumn").await);
+        let check = PasswordCheck { from: None, user: "ann".into(), password: "autumn".into() };
+        assert_eq!(passwords.check(&check, Some(&before)).await, Ok(false));
+        let (_repeat, turn) = passwords.enqueue(&check, Some(&before)).unwrap();
+        passwords.start_due();
+        assert!(matches!(turn.await, Ok(Turn::RejectAfter(_))));
+        assert_eq!(passwords.check(&check, Some(&after)).await, Ok(true));
+    }
+
+    #[tokio::test]
     async fn dropped_attempt_unblocks_the_next() {
         let passwords = Passwords::new(4);
         let hash = PasswordHash(passwords.hash("right".to_owned()).await.unwrap().into());
         let check = PasswordCheck { from: None, user: "ann".into(), password: "right".into() };
-        let (first, _begin) = passwords.enqueue(&check).unwrap();
+        let (first, _begin) = passwords.enqueue(&check, Some(&hash)).unwrap();
         passwords.start_due();
         let mut second = Box::pin(passwords.check(&check, Some(&hash)));
         assert_eq!(second.as_mut().now_or_never(), None);
