@@ -30,8 +30,8 @@ pub struct Source {
 
 #[derive(Args)]
 pub struct GeneratorArg {
-    /// Plans that seeds generate: current, or 0.4 or 0.3 for those of that release (default:
-    /// current, or 0.4 with --format 2).
+    /// Plans that seeds generate: current, or 0.5, 0.4 or 0.3 for those of that release
+    /// (default: current, or 0.4 with --format 2).
     #[arg(long = "generator", value_name = "GENERATOR", value_parser = generator)]
     explicit: Option<Generator>,
     #[arg(skip)]
@@ -149,8 +149,9 @@ fn first_messages(all: &str) -> String {
 fn generator(name: &str) -> Result<Generator, &'static str> {
     match name {
         "current" => Ok(Generator::Current),
+        "0.5" => Ok(Generator::V0_5),
         "0.4" => Ok(Generator::V0_4),
         "0.3" => Ok(Generator::Format2),
-        _ => Err("expected current, 0.4 or 0.3"),
+        _ => Err("expected current, 0.5, 0.4 or 0.3"),
     }
 }

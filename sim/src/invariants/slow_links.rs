@@ -2,9 +2,11 @@
 //!
 //! The leader stays, lease renewals are prompt, nothing large is sent again while it is in transit,
 //! and a snapshot starts once for each process that needs it. `liveness` checks that it completes.
+//! With `fair-share-check`, no put times out either.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_core::api::Failure;
 use quorate_core::raft::{Envelope, Message, RoleKind};
 use quorate_core::request::requester_of;
 use quorate_core::router::Request;
@@ -32,6 +34,8 @@ pub struct SlowLinks {
     term: Option<Term>,
     /// When each pending renewal arrived.
     renewals: BTreeMap<u32, Micros>,
+    /// When each pending put that must succeed arrived.
+    puts: BTreeMap<u32, Micros>,
     /// What was sent on a working connection and has not arrived, by sender and recipient.
     in_transit: BTreeSet<(NodeId, NodeId, Data)>,
     /// The members that have stored a part of a snapshot, but not all of it.
@@ -109,6 +113,12 @@ impl Checker for SlowLinks {
         {
             self.renewals.insert(number, cluster.now);
         }
+        if matches!(request, Request::Put(_))
+            && self.term.is_some()
+            && cluster.plan.settings.fair_share_check
+        {
+            self.puts.insert(number, cluster.now);
+        }
         Ok(())
     }
 
@@ -117,9 +127,19 @@ impl Checker for SlowLinks {
         cluster: &Cluster,
         member: usize,
         origin: CallOrigin,
-        _: &CallResult,
+        result: &CallResult,
     ) -> Check {
         let CallOrigin::Client(_, number) = origin else { return Ok(()) };
+        if let Some(since) = self.puts.remove(&number)
+            && let Err(failure @ Failure::Unavailable(_)) = result
+        {
+            let (name, took) = (Name(member), Span(cluster.now - since));
+            let what = format!(
+                "{name} fails a put after {took} with \"{failure}\"; expected replication to get \
+                 its share of the links"
+            );
+            return Violation::of(Invariant::Latency, what);
+        }
         let took = self.renewals.remove(&number).map_or(0, |since| cluster.now - since);
         let max = RENEWAL_TIMEOUTS * cluster.plan.settings.election_timeout;
         if took > max {

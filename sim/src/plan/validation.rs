@@ -190,7 +190,12 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         ),
         "client_timeout" => outlasts_commit(all.client_timeout),
         "peer_connections" => needs(!all.fast_failover, "fast-failover off"),
-        "bulk_fragments" | "packet_bytes" => needs(all.peer_streams, "peer-streams on"),
+        "bulk_fragments" | "packet_bytes" | "jitter_period" => {
+            needs(all.peer_streams, "peer-streams on")
+        }
+        "upload_queue" => needs(all.peer_streams && all.bandwidth > 0, "peer-streams on and a bandwidth"),
+        "fair_share_check" => needs(all.slow_link_check, "slow-link-check on")
+            .and(needs(plan.faults.is_empty(), "a plan without faults")),
         "slow_link_check" => needs(all.peer_streams && all.pre_vote, "peer-streams on and pre-vote on")
             .and(needs(all.members >= 3, "three members"))
             .and(needs(2 * round_trip < all.election_timeout, "round trips below half of election-timeout"))

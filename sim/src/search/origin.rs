@@ -22,6 +22,7 @@ impl fmt::Display for Origin {
             Self::Seed(seed, Generator::Current) => write!(f, "SEED={seed}"),
             Self::Seed(seed, Generator::Format2) => write!(f, "SEED={seed} GENERATOR=0.3"),
             Self::Seed(seed, Generator::V0_4) => write!(f, "SEED={seed} GENERATOR=0.4"),
+            Self::Seed(seed, Generator::V0_5) => write!(f, "SEED={seed} GENERATOR=0.5"),
             Self::File(file) => {
                 let file = file.to_string_lossy();
                 if file.chars().all(|it| it.is_alphanumeric() || "/._-+".contains(it)) {

@@ -16,7 +16,7 @@ fn generated_plans_pass_with_other_election_settings() {
         if !settings.pre_vote {
             settings.availability_check = AvailabilityCheck::Off;
             (settings.catchup_check, settings.slow_link_check) = (false, false);
-            settings.diagnosis_check = false;
+            (settings.diagnosis_check, settings.fair_share_check) = (false, false);
         }
         plan.to_text(Format::V3).unwrap();
         let verdict = simulate_cluster(plan, Engine::Raw, None, None).verdict;

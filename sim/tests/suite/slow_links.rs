@@ -2,11 +2,20 @@
 
 use quorate_sim::base::counters::Counter;
 use quorate_sim::base::violation::Invariant;
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::types::{Plan, Settings};
 use quorate_sim::run::{Engine, simulate};
 
 fn slow_plans() -> impl Iterator<Item = Plan> {
-    (1..=1000).map(Plan::draw).filter(|plan| plan.settings.slow_link_check)
+    let is_slow = |it: &Settings| it.slow_link_check && !it.fair_share_check;
+    (1..=1000).map(Plan::draw).filter(move |plan| is_slow(&plan.settings))
+}
+
+#[test]
+fn some_seeds_share_their_links_with_an_upload_and_others_have_jitter() {
+    let all = (1..=1000).map(|seed| Plan::draw(seed).settings);
+    let busy: Vec<_> = all.filter(|it| it.fair_share_check).collect();
+    assert!(busy.iter().filter(|it| it.upload_queue > 0).count() >= 5);
+    assert!(busy.iter().filter(|it| it.jitter_period > 0).count() >= 3);
 }
 
 #[test]

@@ -16,6 +16,7 @@
 //! - Bulk messages arrive whole, in order and at most once. Any may be dropped, or merged.
 //! - Fragments of different processes are never combined.
 
+mod other_traffic;
 mod queue;
 mod reassembly;
 #[cfg(test)]
@@ -34,7 +35,7 @@ use self::window::Window;
 use super::TimeoutScale;
 use crate::member::{RETRY_INTERVAL, request_timeout};
 use crate::raft::{Envelope, Message};
-use crate::types::Ticks;
+use crate::types::{Ticks, duration};
 
 /// The server's smallest fragment, which fits one packet.
 pub const SEGMENT_BYTES: usize = 1024;
@@ -133,10 +134,6 @@ pub fn is_bulk(message: &Message) -> bool {
             | Message::Snapshot { .. }
             | Message::State { .. }
     )
-}
-
-fn duration(ticks: Ticks) -> Duration {
-    Duration::from_millis(ticks.0 * (1000 / Ticks::from_millis(1000).0))
 }
 
 impl Channel {

@@ -9,14 +9,19 @@
 //!   queue     nearly empty        below its limit    above it       (window unused)
 //!   window    doubles per trip    grows to fill it   shrinks to it  halves per trip
 //! ```
-//! An unused window shrinks because TCP's does, so a burst would wait in the kernel. If the path
-//! gets longer, the window shrinks to its minimum, where the base is measured again.
+//! An unused window shrinks because TCP's does, so a burst would wait in the kernel. The base is
+//! measured again whenever the connection is idle, or the window is at its minimum.
+//!
+//! Not every delay is our queue. A short rise, from jitter or a retransmission, does not shrink the
+//! window. Delay that [remains without our data](OtherTraffic) is added to the limit, so that TCP
+//! sets the rate on a busy link.
 //!
 //! The receiver acknowledges only on request, so that many small messages share one system call.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
+use super::other_traffic::{OtherTraffic, Sample};
 use super::{Ack, Position};
 
 /// Sizes in segments. An idle window stays just below TCP's initial one.
@@ -37,8 +42,12 @@ pub(super) struct Window {
     base_rtt: Duration,
     /// The latest measurement, until it is reported.
     pub round_trip: Option<Duration>,
-    /// The one-way delay in microseconds, plus the difference between the two clocks.
-    base_delay: i128,
+    base_delay: Delay,
+    others: OtherTraffic,
+    /// The queue that is tolerated because of them.
+    allowance: Duration,
+    /// Since when every acknowledgment has shown a queue above its limit.
+    excess_since: Option<Duration>,
     in_flight: usize,
     /// The bytes sent since the last request, and when a request is due regardless of them.
     unrequested: usize,
@@ -63,9 +72,38 @@ struct Request {
     measures_base: bool,
 }
 
+/// A one-way delay in microseconds, plus the difference between the two clocks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) struct Delay(i128);
+
+impl Delay {
+    pub fn above(self, base: Self) -> Duration {
+        Duration::from_micros(u64::try_from(self.0 - base.0).unwrap_or(0))
+    }
+
+    pub fn midpoint(self, other: Self) -> Self {
+        Self(self.0.midpoint(other.0))
+    }
+}
+
+/// The bytes that were in flight ahead of a request, and its round trip.
+#[derive(Clone, Copy, Debug)]
+struct Flight {
+    bytes: usize,
+    rtt: Duration,
+}
+
+impl Flight {
+    /// Returns the bytes that the link carries in `time`, at the same rate.
+    fn carried_in(self, time: Duration) -> usize {
+        (self.bytes as u128 * time.as_nanos() / self.rtt.as_nanos()) as usize
+    }
+}
+
 impl Window {
     pub fn new(election_timeout: Duration, segment: usize) -> Self {
-        Self { election_timeout, segment, size: INITIAL_WINDOW * segment, ..Self::default() }
+        let (size, others) = (INITIAL_WINDOW * segment, OtherTraffic::new(election_timeout));
+        Self { election_timeout, segment, size, others, ..Self::default() }
     }
 
     /// Starts over on another connection.
@@ -73,6 +111,9 @@ impl Window {
         self.size = self.size.min(IDLE_WINDOW * self.segment);
         (self.in_flight, self.unrequested, self.delivered, self.period_end) = (0, 0, 0, now);
         self.requests.clear();
+        // The peer may have restarted with another clock.
+        self.others = OtherTraffic::new(self.election_timeout);
+        (self.allowance, self.excess_since) = (Duration::ZERO, None);
         self.request_at = now + self.max_queue();
     }
 
@@ -87,7 +128,7 @@ impl Window {
     /// Returns the size of the next fragment, unless the window is full.
     pub fn fragment_bytes(&self) -> Option<usize> {
         let bytes = (self.size / 8).clamp(self.segment, MAX_FRAGMENT * self.segment);
-        (self.in_flight < self.size).then_some(bytes)
+        (self.in_flight < self.size && !self.others.pauses_data()).then_some(bytes)
     }
 
     pub fn on_sent(&mut self, bytes: usize, is_last: bool, now: Duration) {
@@ -102,7 +143,9 @@ impl Window {
     /// Returns the ID of a request for everything before `position`, if one is due.
     pub fn request_ack(&mut self, position: Position, now: Duration) -> Option<u64> {
         let share = if self.is_within_message { 8 } else { 4 };
-        let is_due = self.unrequested >= self.size / share || now >= self.request_at;
+        let is_due = self.unrequested >= self.size / share
+            || now >= self.request_at
+            || self.others.needs_request();
         if !is_due {
             return None;
         }
@@ -119,11 +162,13 @@ impl Window {
                 sent_at: now,
                 bytes: 0,
                 in_flight: self.in_flight,
-                measures_base: self.requests.is_empty() || is_minimal,
+                measures_base: (self.requests.is_empty() || is_minimal)
+                    && !self.others.is_draining(),
             });
         }
         let request = self.requests.back_mut()?;
         request.bytes += core::mem::take(&mut self.unrequested);
+        self.others.on_request(request.id, self.in_flight);
         Some(request.id)
     }
 
@@ -139,48 +184,90 @@ impl Window {
         if request.measures_base || rtt < self.base_rtt {
             self.base_rtt = rtt.min(2 * self.election_timeout);
         }
-        let delay = i128::from(ack.micros) - request.sent_at.as_micros().cast_signed();
+        let delay = Delay(i128::from(ack.micros) - request.sent_at.as_micros().cast_signed());
         if request.measures_base || delay < self.base_delay {
             self.base_delay = delay;
         }
-        let queue = Duration::from_micros((delay - self.base_delay) as u64).min(rtt);
-        self.resize(rtt, queue, request.in_flight, bytes);
+        if request.measures_base && request.in_flight < self.segment / 2 {
+            self.others.record(delay, now);
+        }
+        let flight = Flight { bytes: request.in_flight, rtt: rtt.max(Duration::from_micros(1)) };
+        let queue = delay.above(self.base_delay).min(flight.rtt);
+        let path = flight.rtt.saturating_sub(queue);
+        self.allowance = self.others.allowance(self.base_delay, path);
+        self.resize(flight, queue, bytes, now);
+        let sample = Sample {
+            request: request.id,
+            delay,
+            path,
+            drain_target: flight.carried_in(path.saturating_sub(self.max_queue()).max(path / 2)),
+            window: self.size,
+            is_held_back: !self.is_nearly_empty(queue),
+            allowance: self.allowance,
+            uses_allowance: (self.max_queue() / 4..queue).contains(&self.allowance),
+        };
+        self.others.on_sample(sample, now);
         Some(request.position)
     }
 
     /// Moves toward the size that just fills the queue, by at most the `acknowledged` bytes.
-    fn resize(&mut self, rtt: Duration, queue: Duration, in_flight: usize, acknowledged: usize) {
-        let rtt = rtt.max(Duration::from_micros(1));
-        let carried_in =
-            |time: Duration| (in_flight as u128 * time.as_nanos() / rtt.as_nanos()) as usize;
-        let fitting = if queue <= self.max_queue() / 2 {
+    fn resize(&mut self, flight: Flight, queue: Duration, acknowledged: usize, now: Duration) {
+        let limit = self.allowance + self.max_queue();
+        let fitting = if self.is_nearly_empty(queue) {
             // Growth overshoots until the queue shows, which takes longer on a long link.
-            let growth = rtt.min(self.election_timeout / 3);
-            self.delivered.max(carried_in(rtt + growth))
+            // On a busy one, that queue displaces other traffic's.
+            let overshoot = self.election_timeout / 3 + self.others.fair_queue(self.base_delay);
+            let growth = flight.rtt.min(overshoot.max(limit.saturating_sub(queue)));
+            self.delivered.max(flight.carried_in(flight.rtt + growth))
         } else {
-            carried_in(rtt.saturating_sub(queue) + self.max_queue())
+            flight.carried_in(flight.rtt.saturating_sub(queue) + limit)
         };
-        let size = if queue <= self.max_queue() {
-            fitting.clamp(self.size, self.size + acknowledged)
-        } else {
+        let excess = queue.saturating_sub(limit);
+        let size = if excess.is_zero() {
+            self.excess_since = None;
+            // A drain empties the queue, however large the window is.
+            let growth = if self.others.is_draining() { 0 } else { acknowledged };
+            fitting.clamp(self.size, self.size + growth)
+        } else if now + excess >= *self.excess_since.get_or_insert(now) + self.period() {
             fitting.clamp(self.size.saturating_sub(acknowledged), self.size)
+        } else {
+            self.size
         };
         self.size = size.clamp(MIN_WINDOW * self.segment, MAX_WINDOW * self.segment);
     }
 
+    fn is_nearly_empty(&self, queue: Duration) -> bool {
+        queue <= self.allowance + self.max_queue() / 2
+    }
+
     /// Shrinks a window of which less than half was used in the last period.
     pub fn decay(&mut self, now: Duration) {
-        if now >= self.period_end {
-            self.period_end = now + self.base_rtt + self.max_queue();
-            let used = core::mem::take(&mut self.delivered).saturating_mul(2);
-            self.size = used.max(IDLE_WINDOW * self.segment).clamp(self.size / 2, self.size);
+        if now < self.period_end || self.others.is_draining() {
+            return;
         }
+        self.period_end = now + self.period();
+        let used = core::mem::take(&mut self.delivered).max(self.in_flight).saturating_mul(2);
+        let size = used.max(IDLE_WINDOW * self.segment).max(self.size / 2);
+        if size < self.size {
+            self.size = size;
+            self.others.on_decay(size);
+        }
+    }
+
+    /// Returns the round trip with a full queue.
+    fn period(&self) -> Duration {
+        self.distance() + self.max_queue()
+    }
+
+    /// Returns the round trip without a queue of ours.
+    fn distance(&self) -> Duration {
+        self.base_rtt + self.allowance
     }
 
     /// Channels that share a link mistake each other's queues for distance, so a very long round
     /// trip allows a shorter queue. It must still hold a few packets, or the window cannot grow.
     fn max_queue(&self) -> Duration {
-        let share = if self.base_rtt <= self.election_timeout * 2 / 3 { 8 } else { 16 };
-        (self.election_timeout / share).min(MAX_QUEUE.max(self.base_rtt / 2))
+        let share = if self.distance() <= self.election_timeout * 2 / 3 { 8 } else { 16 };
+        (self.election_timeout / share).min(MAX_QUEUE.max(self.distance() / 2))
     }
 }

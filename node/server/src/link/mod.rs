@@ -38,6 +38,7 @@ pub struct Peers {
     links: RwLock<Arc<Links>>,
     /// Opens connections to peers.
     pub dialer: Dialer,
+    created: Instant,
 }
 
 /// The link to one peer.
@@ -47,7 +48,7 @@ pub struct Link {
     urls: RwLock<Vec<String>>,
     pub dialer: Dialer,
     outbound: Mutex<Outbound>,
-    /// The start of the channel's clock.
+    /// The start of the clock that all channels share.
     created: Instant,
     pub metrics: PeerMetrics,
 }
@@ -55,8 +56,10 @@ pub struct Link {
 impl Peers {
     /// Creates a link for each member ID and its URLs.
     pub fn new(members: impl IntoIterator<Item = (NodeId, Vec<String>)>, dialer: Dialer) -> Self {
-        let link = |(peer, urls)| (peer, Arc::new(Link::new(peer, urls, dialer.clone())));
-        Self { links: RwLock::new(Arc::new(members.into_iter().map(link).collect())), dialer }
+        let created = Instant::now();
+        let link = |(peer, urls)| (peer, Arc::new(Link::new(peer, urls, dialer.clone(), created)));
+        let links = RwLock::new(Arc::new(members.into_iter().map(link).collect()));
+        Self { links, dialer, created }
     }
 
     /// Adds a peer or updates its URLs, and returns its link.
@@ -65,7 +68,7 @@ impl Peers {
             *link.urls.write().unwrap_or_else(PoisonError::into_inner) = urls;
             return link;
         }
-        let link = Arc::new(Link::new(peer, urls, self.dialer.clone()));
+        let link = Arc::new(Link::new(peer, urls, self.dialer.clone(), self.created));
         self.change(|links| links.insert(peer, Arc::clone(&link)));
         link
     }
@@ -108,13 +111,13 @@ impl Peers {
 }
 
 impl Link {
-    fn new(peer: NodeId, urls: Vec<String>, dialer: Dialer) -> Self {
+    fn new(peer: NodeId, urls: Vec<String>, dialer: Dialer, created: Instant) -> Self {
         Self {
             peer,
             urls: RwLock::new(urls),
             outbound: Mutex::new(Outbound::new(dialer.election_timeout)),
             dialer,
-            created: Instant::now(),
+            created,
             metrics: PeerMetrics::default(),
         }
     }

@@ -20,6 +20,7 @@
 pub mod connections;
 mod latencies;
 pub(crate) mod streams;
+mod upload;
 
 use std::num::NonZeroU64;
 
@@ -34,6 +35,7 @@ use crate::plan::types::{FaultKind, LinkLatency, Settings};
 
 use connections::{Connections, End};
 use latencies::Latencies;
+use upload::{Bottleneck, Upload};
 
 /// A message in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,10 +119,13 @@ pub struct Network {
     members: usize,
     latencies: Latencies,
     jitter: Micros,
+    jitter_period: Option<NonZeroU64>,
     /// The bandwidth of each link, in bytes per second.
     bandwidth: Option<NonZeroU64>,
     /// When each link finishes sending its queued messages.
     busy_until: Vec<Micros>,
+    /// The other traffic on each link. Empty if there is none.
+    uploads: Vec<Upload>,
     /// The number of active partitions on each link.
     cuts: Vec<u32>,
     link_faults: Vec<LinkFault>,
@@ -137,12 +142,16 @@ impl Network {
     #[must_use]
     pub(crate) fn with_settings(settings: &Settings, latencies: &[LinkLatency]) -> Self {
         let members = settings.machines();
+        let connections = Connections::with_settings(settings, latencies);
+        let latencies = Latencies::new(settings, latencies);
         Self {
-            connections: Connections::with_settings(settings, latencies),
+            connections,
             rng: Fate::new(settings.seed, "link"),
             members,
-            latencies: Latencies::new(settings, latencies),
+            uploads: uploads(settings, &latencies),
+            latencies,
             jitter: settings.jitter,
+            jitter_period: NonZeroU64::new(settings.jitter_period),
             bandwidth: NonZeroU64::new(settings.bandwidth),
             busy_until: vec![0; members * members],
             cuts: vec![0; members * members],
@@ -348,9 +357,18 @@ impl Network {
 
     /// When the last byte of a message leaves.
     fn departure(&mut self, now: Micros, link: usize, bytes: usize) -> Micros {
+        if let Some(upload) = self.uploads.get_mut(link) {
+            return upload.departure(now, bytes);
+        }
         let Some(bandwidth) = self.bandwidth else { return now };
         self.busy_until[link] = self.busy_until[link].max(now) + bytes as u64 * SECOND / bandwidth;
         self.busy_until[link]
+    }
+
+    /// The additional latency of a stream's frame that leaves at `departure`.
+    fn frame_jitter(&self, frame: Fate, link: usize, departure: Micros) -> Micros {
+        let of_period = |period| self.rng.named("jitter").of(link as u64).of(departure / period);
+        self.jitter_period.map_or(frame, of_period).below(self.jitter + 1)
     }
 
     fn arrival(
@@ -381,6 +399,24 @@ impl Network {
         self.in_flight.push(Some(message));
         MessageId(self.in_flight.len() as u32 - 1)
     }
+}
+
+fn uploads(settings: &Settings, latencies: &Latencies) -> Vec<Upload> {
+    if settings.upload_queue == 0 {
+        return Vec::new();
+    }
+    let (members, rng) = (settings.machines(), Fate::new(settings.seed, "uploads"));
+    let upload = |link: usize| {
+        let (from, to) = (link / members, link % members);
+        let bottleneck = Bottleneck {
+            bytes_per_second: settings.bandwidth,
+            packet_bytes: settings.packet_bytes,
+            round_trip: latencies.between(from, to) + latencies.between(to, from),
+            queue: settings.upload_queue,
+        };
+        Upload::new(bottleneck, rng.of(link as u64).below(settings.duration / 3 + 1))
+    };
+    (0..members * members).map(upload).collect()
 }
 
 /// The identity of a message, which does not depend on what else happens in the run.

@@ -196,10 +196,10 @@ impl<T> Streams<T> {
                 delay += rtt;
             }
             let admitted = stream.window.admit(now, frame.bytes, rtt, initial);
-            let departure =
-                network.departure(now, network.link(from, to), frame.bytes).max(admitted);
-            let arrival =
-                departure + network.latency(from, to) + rng.below(network.jitter + 1) + delay;
+            let link = network.link(from, to);
+            let departure = network.departure(now, link, frame.bytes).max(admitted);
+            let jitter = network.frame_jitter(rng, link, departure);
+            let arrival = departure + network.latency(from, to) + jitter + delay;
             stream.arrivals.push_back(arrival.max(stream.arrivals.back().map_or(0, |at| at + 1)));
         }
     }

@@ -15,7 +15,8 @@ impl Plan {
             .with_continuous_backup()
     }
 
-    pub(super) fn with_latest_extensions(self, density: Density) -> Self {
+    /// The additions of release 0.5.0, which must not change.
+    pub(super) fn with_extensions_of_0_5(self, density: Density) -> Self {
         self.with_small_responses()
             .with_raft_switches()
             .with_timely_copies()

@@ -20,7 +20,7 @@ const OF_THE_TEST: [&str; 4] = ["Background faults", "Clients", "Operators", "Fu
 const OPTIONAL: &str = "spare_machines bootstrap old_release_member old_release_count \
     base_level_count feature_rollbacks small_worlds max_election_timeout \
     snapshot_catchup_entries auto_compaction_retention corrupt_check_interval jitter bandwidth \
-    undialable_member dead_peer_urls";
+    upload_queue jitter_period undialable_member dead_peer_urls";
 
 /// The mechanisms under which no message is duplicated or reordered.
 const STREAMS: [&str; 2] = ["bulk_fragments", "peer_streams"];

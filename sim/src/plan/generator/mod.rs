@@ -38,6 +38,7 @@ mod availability;
 mod backend_replacement;
 mod bad_disks;
 mod bootstrap_crashes;
+mod busy_links;
 mod catch_up;
 mod concurrent_changes;
 mod connections;
@@ -170,6 +171,8 @@ pub enum Generator {
     Format2,
     /// The plans of release 0.4.0, most of which turn off some of the server's mechanisms.
     V0_4,
+    /// The plans of release 0.5.0, whose links carry no other traffic.
+    V0_5,
 }
 
 impl Generator {
@@ -180,9 +183,11 @@ impl Generator {
     }
 
     pub(crate) fn with_density(self, seed: u64, density: Density, planted: Option<Bug>) -> Plan {
-        let base = match self {
-            Self::Current => mechanisms::base(seed),
-            Self::Format2 | Self::V0_4 => Settings { seed, ..Numbers::default().decode() },
+        let has_server_mechanisms = matches!(self, Self::Current | Self::V0_5);
+        let base = if has_server_mechanisms {
+            mechanisms::base(seed)
+        } else {
+            Settings { seed, ..Numbers::default().decode() }
         };
         let mut builder = PlanBuilder::new(base, density);
         let mut plan = draw(&mut builder);
@@ -190,7 +195,7 @@ impl Generator {
             plan = plan.with_lock_clients_for(bug);
         }
         // Earlier releases search for the bugs of format 2 with simpler plans.
-        if self == Self::Current || !planted.is_some_and(Bug::is_in_format2) {
+        if has_server_mechanisms || !planted.is_some_and(Bug::is_in_format2) {
             plan = plan.with_variations();
             if builder.has_connection_faults {
                 plan = plan.with_fast_failover();
@@ -199,8 +204,11 @@ impl Generator {
                 plan = plan.with_extensions(density, builder.has_connection_faults);
             }
         }
+        if has_server_mechanisms {
+            plan = plan.with_extensions_of_0_5(density);
+        }
         if self == Self::Current {
-            plan = plan.with_latest_extensions(density);
+            plan = plan.with_busy_links(density);
         }
         if self != Self::Format2 {
             plan.prune();

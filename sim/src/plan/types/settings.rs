@@ -222,6 +222,12 @@ settings! {
         jitter: Micros = 0, TIME;
         /// Bytes per second on each link; 0 for no limit.
         bandwidth: u64 = 0, COUNT;
+        /// Another TCP upload starts on each link in the first third of the run, and fills a router
+        /// queue of this length; `0s` for none. Needs `bandwidth` and `peer-streams`.
+        upload_queue: Micros = 0, TIME.up_to(5);
+        /// How long the jitter of a link keeps one value; `0s` for a new one in each frame. Needs
+        /// `peer-streams`.
+        jitter_period: Micros = 0, TIME;
         /// Members dial each other. Otherwise all links are always connected.
         peer_connections: bool = true, Switch;
         /// Each connection is an ordered byte stream with slow start. It stalls instead of dropping
@@ -349,6 +355,9 @@ settings! {
         /// Bulk data causes no election, delays no lease renewal, is not sent twice, and restarts no
         /// snapshot. Faults may affect only one member, which must start too late to lead.
         slow_link_check: bool = false, Switch;
+        /// Once there is a leader, no put may time out, whatever else uses the links. Needs
+        /// `slow-link-check`, and a plan without faults.
+        fair_share_check: bool = false, Switch;
         /// `ctl status` must name the one lasting fault or slow link within ten election timeouts,
         /// and blame nothing else. A member with a hung disk must release its watchers.
         diagnosis_check: bool = false, Switch;

@@ -66,7 +66,7 @@ fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
 fn moment(after: Micros, generator: Generator, random: &mut Random) -> Trigger {
     let who = if random.below(2) == 0 { Who::Anyone } else { Who::Leader };
     let moments = match generator {
-        Generator::Current | Generator::V0_4 => Moment::ALL.len(),
+        Generator::Current | Generator::V0_5 | Generator::V0_4 => Moment::ALL.len(),
         Generator::Format2 => Moment::ReceivesLastChunk as usize + 1,
     };
     let moment = Moment::ALL[random.below(moments as u64) as usize];
