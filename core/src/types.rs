@@ -77,3 +77,8 @@ impl fmt::Display for RequestId {
         write!(f, "{}.{:x}.{}", self.member, self.boot, self.n)
     }
 }
+
+/// Returns the time that `ticks` take.
+pub(crate) fn duration(ticks: Ticks) -> core::time::Duration {
+    core::time::Duration::from_millis(ticks.0 * (1000 / Ticks::from_millis(1000).0))
+}

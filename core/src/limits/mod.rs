@@ -4,6 +4,7 @@ mod auth_queue;
 mod connections;
 mod large_requests;
 mod log_buffer;
+mod piece_memory;
 mod queue_load;
 mod response_memory;
 mod send_windows;
@@ -19,6 +20,9 @@ pub use large_requests::{
 pub use large_requests::{UploadTimer, Uploader};
 #[doc(hidden)]
 pub use log_buffer::{LineKind, LogBuffer};
+#[doc(hidden)]
+pub use piece_memory::LoadKind;
+pub(crate) use piece_memory::{PIECE_RANGE, PIECES_PER_STREAM};
 pub use queue_load::Load;
 pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 #[doc(hidden)]

@@ -10,6 +10,9 @@
 //! Canceling a large response frees all but the bytes that the transport has buffered. Those, like
 //! small responses, stay until the client reads or disconnects, so they count in the small pool.
 //!
+//! A streamed response reserves only its references and its smallest pieces. It
+//! [borrows](PieceMemory) anything more from the unreserved part of the large pool.
+//!
 //! Invariants:
 //! - A waiting response holds no reservation, so responses never wait for each other in a cycle.
 //! - Large responses are admitted in arrival order, except that a connection above its share yields
@@ -22,7 +25,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
+use core::time::Duration;
 
+use super::piece_memory::{LoadKind, PIECE_RANGE, PIECES_PER_STREAM, PieceMemory};
 use crate::types::Ticks;
 
 /// The limits of [`ResponseMemory`].
@@ -53,6 +58,9 @@ pub enum ResponseAction {
     Cancel,
     /// Stop protecting its values from compaction.
     Unpin,
+    /// Drop the value that it has partly sent. Only a driver that borrows values gets this.
+    #[doc(hidden)]
+    ReleaseValue,
 }
 
 /// The reservations of one member's responses.
@@ -62,6 +70,7 @@ pub struct ResponseMemory {
     responses: BTreeMap<ResponseId, Response>,
     connections: BTreeMap<u64, Connection>,
     total: ByPool<usize>,
+    pieces: PieceMemory,
     /// The part of the large pool that watch streams hold.
     watch_bytes: usize,
     /// The connections that hold or wait for memory of the large pool.
@@ -89,6 +98,8 @@ struct Response {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Holds(usize),
+    /// A streamed response, which is in the large pool however little it holds.
+    Streams(usize),
     /// The requested bytes, and the queue position.
     Waits(usize, u64),
     /// The bytes that remain in the transport.
@@ -122,6 +133,11 @@ impl ResponseLimits {
         let (stall_timeout, pin_timeout) = (Ticks::from_millis(10_000), Ticks::from_millis(60_000));
         Self { capacity, small: 256 << 10, stall_timeout, pin_timeout }
     }
+
+    /// The smallest piece of a streamed response. The largest equals a small response.
+    pub(super) fn min_piece(&self) -> usize {
+        (self.small / PIECE_RANGE).max(1)
+    }
 }
 
 impl ResponseMemory {
@@ -133,6 +149,7 @@ impl ResponseMemory {
             responses: BTreeMap::new(),
             connections: BTreeMap::new(),
             total: ByPool::default(),
+            pieces: PieceMemory::new(limits),
             watch_bytes: 0,
             active_connections: 0,
             queued: ByPool::default(),
@@ -146,13 +163,13 @@ impl ResponseMemory {
     /// Returns the reserved bytes.
     #[must_use]
     pub fn reserved(&self) -> usize {
-        self.total.small + self.total.large
+        self.total.small + self.total.large + self.pieces.bytes()
     }
 
     /// Returns the number of responses that wait.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.waiting
+        self.waiting + self.pieces.waiting()
     }
 
     /// Returns the longest time for which a response had waited only for other connections, at the
@@ -185,7 +202,7 @@ impl ResponseMemory {
     /// reservation, and waits for [`ResponseAction::Resume`] or [`ResponseAction::Cancel`].
     pub fn reserve(&mut self, id: ResponseId, bytes: usize) -> bool {
         let Response { connection, state, is_watch, .. } = self.responses[&id];
-        let State::Holds(held) = state else { return false };
+        let (State::Holds(held) | State::Streams(held)) = state else { return false };
         if bytes <= held {
             return true;
         }
@@ -194,6 +211,7 @@ impl ResponseMemory {
             held > small && (held >= capacity / 2 || self.total.large + bytes - held <= capacity);
         if may_grow || (is_watch && bytes > small && self.watch_bytes < capacity / 4) {
             self.set(id, State::Holds(bytes));
+            self.share_values();
             return true;
         }
         // Doubling bounds how often a growing read starts over.
@@ -201,21 +219,90 @@ impl ResponseMemory {
         self.last += 1;
         self.set(id, State::Waits(bytes, self.last));
         self.admit(connection);
-        let resumed = self.actions.iter().rposition(|it| *it == (id, ResponseAction::Resume));
-        resumed.map(|position| self.actions.remove(position)).is_some()
+        self.take_resume(id)
     }
 
     /// Shrinks a reservation to at most `bytes`.
     pub fn shrink(&mut self, id: ResponseId, bytes: usize) {
         let Response { connection, state, .. } = self.responses[&id];
-        if matches!(state, State::Holds(held) if held > bytes) {
+        if matches!(state, State::Holds(held) | State::Streams(held) if held > bytes) {
+            self.pieces.close(id);
             self.set(id, State::Holds(bytes));
             self.admit(connection);
         }
     }
 
+    /// Shrinks a reservation to the `held` bytes of a message and its smallest pieces. It leaves the
+    /// small pool if it can, where it would delay the small responses of its connection.
+    #[doc(hidden)]
+    pub fn start_stream(&mut self, id: ResponseId, held: usize) {
+        let Response { connection, state, .. } = self.responses[&id];
+        let State::Holds(reserved @ 1..) = state else { return };
+        let bytes = reserved.min(held + PIECES_PER_STREAM * self.limits.min_piece());
+        let fits = self.queued.large.is_empty() && self.total.large + bytes <= self.limits.capacity;
+        let is_large = fits || reserved > self.limits.small;
+        self.set(id, if is_large { State::Streams(bytes) } else { State::Holds(bytes) });
+        self.admit(connection);
+    }
+
+    /// Returns the size limit of a stream's next piece. Call it once the transport holds at most one
+    /// earlier piece. Times are those of any monotonic clock.
+    #[doc(hidden)]
+    pub fn next_piece(&mut self, id: ResponseId, now: Duration) -> usize {
+        self.pieces.next_piece(id, now)
+    }
+
+    /// Gets the memory to load `bytes` of values for that piece. If this returns false, the response
+    /// waits for [`ResponseAction::Resume`].
+    #[doc(hidden)]
+    pub fn borrow_values(&mut self, id: ResponseId, bytes: usize, now: Duration) -> bool {
+        if self.pieces.request(id, bytes) {
+            return true;
+        }
+        self.advance(now);
+        self.take_resume(id)
+    }
+
+    /// Returns how a stream must load the values of its next piece.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn load_kind(&self, id: ResponseId) -> LoadKind {
+        self.pieces.load_kind(id)
+    }
+
+    /// Records that the transport has got a piece. Returns whether the response may keep the value
+    /// that this piece ends in, if it `has_value`, until [`ResponseAction::ReleaseValue`].
+    #[doc(hidden)]
+    pub fn finish_piece(&mut self, id: ResponseId, has_value: bool, now: Duration) -> bool {
+        let may_keep = self.pieces.on_piece(id, has_value, now);
+        self.advance(now);
+        may_keep
+    }
+
+    /// Returns when to call [`Self::advance`], if a stream waits for the memory of a value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Duration> {
+        self.pieces.next_share()
+    }
+
+    /// Takes values from slow clients for the streams that wait.
+    #[doc(hidden)]
+    pub fn advance(&mut self, now: Duration) {
+        self.pieces.advance(now);
+        self.share_values();
+    }
+
+    /// Returns the bytes that a response has reserved in the large pool.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn large_bytes(&self, id: ResponseId) -> usize {
+        self.responses[&id].state.large_bytes(self.limits.small)
+    }
+
     /// Forgets a response that was sent or dropped.
     pub fn close(&mut self, id: ResponseId) {
+        self.pieces.close(id);
         self.set(id, State::Holds(0));
         let Response { connection, .. } = self.responses.remove(&id).expect("it was just set");
         self.actions.retain(|(other, _)| *other != id);
@@ -233,7 +320,7 @@ impl ResponseMemory {
     pub fn note_progress(&mut self, id: ResponseId) {
         let Response { connection, state, .. } = self.responses[&id];
         let connection = self.connections.get_mut(&connection).expect("it has a response");
-        connection.has_progressed |= (1..=self.limits.small).contains(&state.held());
+        connection.has_progressed |= state.held() > 0 && !state.is_large(self.limits.small);
     }
 
     /// Advances time. `is_stalled` returns whether a response has pending bytes, and its client has
@@ -255,7 +342,7 @@ impl ResponseMemory {
         self.longest_delay = Ticks(0);
         for (id, response) in &mut self.responses {
             let is_idle = match response.state {
-                State::Holds(_) => is_stalled(*id),
+                State::Holds(_) | State::Streams(_) => is_stalled(*id),
                 State::Waits(..) => stuck.contains(&response.connection),
                 State::Canceled(_) => false,
             };
@@ -276,10 +363,17 @@ impl ResponseMemory {
             let Response { connection, state, idle, .. } = self.responses[&id];
             let buffered = match state {
                 _ if idle < stall_timeout => continue, // It was admitted meanwhile.
-                State::Holds(held) if held > small && self.next_large().is_some() => small,
+                State::Holds(held) | State::Streams(held)
+                    if state.is_large(small) && self.next_large().is_some() =>
+                {
+                    held.min(small)
+                }
                 State::Waits(..) if self.is_blocked(connection) => 0,
-                State::Holds(_) | State::Waits(..) | State::Canceled(_) => continue,
+                State::Holds(_) | State::Streams(_) | State::Waits(..) | State::Canceled(_) => {
+                    continue;
+                }
             };
+            self.pieces.cancel(id);
             self.set(id, State::Canceled(buffered));
             self.actions.push((id, ResponseAction::Cancel));
             self.admit(connection);
@@ -306,6 +400,18 @@ impl ResponseMemory {
         {
             self.resume(id, bytes);
         }
+        self.share_values();
+    }
+
+    fn share_values(&mut self) {
+        let unreserved = self.limits.capacity.saturating_sub(self.total.large);
+        self.pieces.share(unreserved, &mut self.actions);
+    }
+
+    /// Removes the action that resumes the caller's own response. Returns whether there was one.
+    fn take_resume(&mut self, id: ResponseId) -> bool {
+        let resumed = self.actions.iter().rposition(|it| *it == (id, ResponseAction::Resume));
+        resumed.map(|position| self.actions.remove(position)).is_some()
     }
 
     fn admit_small(&mut self, connection: u64) {
@@ -349,34 +455,27 @@ impl ResponseMemory {
         let connection = self.connections.get_mut(&response.connection).expect("it has a response");
         connection.has_progressed |= state == State::Holds(0) && before.held() > 0;
         if response.is_watch {
-            let large = |state: State| if state.held() > small { state.held() } else { 0 };
-            self.watch_bytes = self.watch_bytes + large(state) - large(before);
+            self.watch_bytes += state.large_bytes(small);
+            self.watch_bytes -= before.large_bytes(small);
         }
         self.active_connections -= usize::from(connection.is_sharing());
-        match before {
-            State::Holds(bytes) | State::Canceled(bytes) => {
-                *connection.held.of(bytes, small) -= bytes;
-                *self.total.of(bytes, small) -= bytes;
+        let (was_large, is_large) = (before.is_large(small), state.is_large(small));
+        *connection.held.of(was_large) -= before.held();
+        *self.total.of(was_large) -= before.held();
+        if let State::Waits(_, position) = before {
+            let queue = connection.queues.of(was_large);
+            queue.remove(&position);
+            if queue.is_empty() {
+                self.queued.of(was_large).remove(&response.connection);
             }
-            State::Waits(bytes, position) => {
-                let queue = connection.queues.of(bytes, small);
-                queue.remove(&position);
-                if queue.is_empty() {
-                    self.queued.of(bytes, small).remove(&response.connection);
-                }
-                self.waiting -= 1;
-            }
+            self.waiting -= 1;
         }
-        match state {
-            State::Holds(bytes) | State::Canceled(bytes) => {
-                *connection.held.of(bytes, small) += bytes;
-                *self.total.of(bytes, small) += bytes;
-            }
-            State::Waits(bytes, position) => {
-                connection.queues.of(bytes, small).insert(position, (id, bytes));
-                self.queued.of(bytes, small).insert(response.connection);
-                self.waiting += 1;
-            }
+        *connection.held.of(is_large) += state.held();
+        *self.total.of(is_large) += state.held();
+        if let State::Waits(bytes, position) = state {
+            connection.queues.of(is_large).insert(position, (id, bytes));
+            self.queued.of(is_large).insert(response.connection);
+            self.waiting += 1;
         }
         self.active_connections += usize::from(connection.is_sharing());
     }
@@ -385,9 +484,20 @@ impl ResponseMemory {
 impl State {
     fn held(self) -> usize {
         match self {
-            Self::Holds(bytes) | Self::Canceled(bytes) => bytes,
+            Self::Holds(bytes) | Self::Streams(bytes) | Self::Canceled(bytes) => bytes,
             Self::Waits(..) => 0,
         }
+    }
+
+    fn is_large(self, small: usize) -> bool {
+        match self {
+            Self::Holds(bytes) | Self::Waits(bytes, _) | Self::Canceled(bytes) => bytes > small,
+            Self::Streams(_) => true,
+        }
+    }
+
+    fn large_bytes(self, small: usize) -> usize {
+        if self.is_large(small) { self.held() } else { 0 }
     }
 }
 
@@ -398,9 +508,8 @@ impl Connection {
 }
 
 impl<T> ByPool<T> {
-    /// Returns the pool for a response of `bytes`.
-    fn of(&mut self, bytes: usize, small: usize) -> &mut T {
-        if bytes > small { &mut self.large } else { &mut self.small }
+    fn of(&mut self, is_large: bool) -> &mut T {
+        if is_large { &mut self.large } else { &mut self.small }
     }
 }
 

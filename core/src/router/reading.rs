@@ -126,7 +126,7 @@ impl ReadOp {
             (Self::Txn(_, Some(cursor)), None) => cursor.expected_memory() + values.memory(),
             (Self::Stream(..), None) => values.memory(),
             (Self::Stream(..), Some(Stage::Send(page, ..))) => page.stream_memory(),
-            (Self::Stream(..), Some(Stage::Done(Response::Range(page)))) => {
+            (Self::Stream(..), Some(Stage::Done(Response::Range(page)))) if page.is_loaded() => {
                 2 * page.encoded_len(None)
             }
             (_, Some(Stage::Done(Response::Range(found)))) => found.response_memory(),
@@ -275,7 +275,8 @@ fn downgrade(
 }
 
 fn status(store: &Store, view: &View) -> StatusResponse {
-    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    // etcdctl 3.6 and later divide by the size.
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX).max(1);
     let errors = view.leader.is_none().then(|| Unavailable::NoLeader.to_string());
     // etcd's format, including the trailing space.
     let alarms = store.alarms(0).into_iter();

@@ -10,7 +10,7 @@
 //! does not hold up other clients. A failed read is not retried: it stops the member.
 //!
 //! Invariants:
-//! - Loads start in arrival order.
+//! - Loads start in arrival order, except that a repeated one waits for all others.
 //! - While a load is queued, at least one thread runs. The maximum is never exceeded.
 
 use alloc::collections::VecDeque;
@@ -29,6 +29,7 @@ const BYPASSES: u8 = 7;
 #[derive(Debug)]
 pub struct LoadQueue<T> {
     waiting: VecDeque<T>,
+    repeated: VecDeque<T>,
     /// The number of loads that have left `waiting`.
     started: u64,
     threads: usize,
@@ -51,7 +52,8 @@ impl<T> LoadQueue<T> {
     /// Creates an empty queue without threads.
     #[must_use]
     pub fn new(max_threads: NonZeroUsize) -> Self {
-        Self { waiting: VecDeque::new(), started: 0, threads: 0, max_threads }
+        let (waiting, repeated) = (VecDeque::new(), VecDeque::new());
+        Self { waiting, repeated, started: 0, threads: 0, max_threads }
     }
 
     /// Queues a load.
@@ -62,6 +64,14 @@ impl<T> LoadQueue<T> {
         QueuedLoad { starts_thread, retry_after: MAX_QUEUE_TIME, position }
     }
 
+    /// Queues a [repeated](crate::limits::LoadKind) load, which is never retried. Returns whether to
+    /// start a thread.
+    #[doc(hidden)]
+    pub fn push_repeated(&mut self, load: T) -> bool {
+        self.repeated.push_back(load);
+        self.threads == 0 && self.add_thread()
+    }
+
     /// Tries to get another thread for a load. Returns `None` if the load has started.
     pub fn retry(&mut self, load: QueuedLoad) -> Option<QueuedLoad> {
         let is_queued = load.position >= self.started;
@@ -70,11 +80,12 @@ impl<T> LoadQueue<T> {
 
     /// Returns the next load for an idle thread. If there is none, that thread must exit.
     pub fn take(&mut self) -> Option<T> {
-        let load = self.waiting.pop_front();
-        match load {
-            Some(_) => self.started += 1,
-            None => self.threads -= 1,
+        if let Some(load) = self.waiting.pop_front() {
+            self.started += 1;
+            return Some(load);
         }
+        let load = self.repeated.pop_front();
+        self.threads -= usize::from(load.is_none());
         load
     }
 

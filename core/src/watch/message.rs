@@ -155,10 +155,7 @@ impl Message {
     /// Estimates the memory that [`Self::to_lazy`] takes while it is sent.
     #[must_use]
     pub fn lazy_memory(&self) -> usize {
-        let omitted = self.events.iter().flat_map(|events| events.omitted.as_deref()).flatten();
-        let largest = omitted.flatten().map(|reference| reference.field_len()).max();
-        2 * self.event_count() * LazyMessage::PART_BYTES
-            + sending_memory(self.encoded_len(), largest.unwrap_or(0))
+        2 * self.event_count() * LazyMessage::PART_BYTES + sending_memory(self.encoded_len(), false)
     }
 
     /// Encodes the message, leaving the omitted values to be loaded while it is sent.

@@ -46,6 +46,14 @@ pub fn all() -> RangeRequest {
     RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
+/// Stores keys of 700 kB. Returns their list, which must reserve its full size.
+pub async fn long_keys(client: &Client, count: usize) -> RangeRequest {
+    for n in 0..count {
+        client.put(&format!("x{n}{}", "x".repeat(700_000)), "").await.unwrap();
+    }
+    RangeRequest { key: "x".into(), range_end: "y".into(), keys_only: true, ..Default::default() }
+}
+
 pub fn delete_all(prev_kv: bool) -> DeleteRangeRequest {
     DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv }
 }

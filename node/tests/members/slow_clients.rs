@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::api::etcdserverpb::{PutRequest, PutResponse, RangeRequest, RangeResponse};
+use quorate_core::api::etcdserverpb::*;
 
 use crate::common::proxy::Proxy;
 use crate::common::raw::{Connection, Stream};
 use crate::common::{Server, wait};
-use crate::large_store::{all, evicted};
+use crate::large_store::{all, assert_whole, evicted, long_keys, send, value};
 use crate::stalled_clients::metric;
 
 /// Limits a link to 200 kB/s.
@@ -68,7 +68,8 @@ async fn slow_uploads_wait_their_turn_while_other_clients_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_response_with_a_closed_window_is_canceled_on_a_slow_connection() {
     static IS_SLOW: AtomicBool = AtomicBool::new(true);
-    let (member, _) = evicted(96 << 20).await;
+    let (member, client) = evicted(8 << 20).await;
+    let keys = long_keys(&client, 7).await;
     let mut connection = connect(&member, |bytes| throttle(&IS_SLOW, bytes)).await;
     let range = RangeRequest { limit: 2, ..all() };
     let mut unread = call(&mut connection, "KV/Range", &range).await;
@@ -78,12 +79,16 @@ async fn only_the_response_with_a_closed_window_is_canceled_on_a_slow_connection
         let mut read = call(&mut connection, "KV/Range", &range).await;
         reads.push(tokio::spawn(async move { read.next::<RangeResponse>().await.map(drop) }));
     }
+    let reserved = || metric(&member, "quorate_response_memory_bytes");
+    wait("the reservations", || (reserved() > 5.4e6).then_some(()));
+    let waiting = send(&member, "KV/Range", &keys).await;
     let canceled = || metric(&member, "quorate_responses_canceled_total");
     wait("a cancellation", || {
         std::thread::sleep(Duration::from_millis(200));
         (canceled() > 0.0).then_some(())
     });
     tokio::time::sleep(Duration::from_secs(2)).await; // The others began slightly later.
+    drop(waiting);
     IS_SLOW.store(false, Relaxed);
     for read in reads {
         read.await.unwrap().unwrap();
@@ -91,4 +96,59 @@ async fn only_the_response_with_a_closed_window_is_canceled_on_a_slow_connection
     assert!(
         unread.next::<RangeResponse>().await.unwrap_err().message().contains("stopped reading")
     );
+}
+
+/// Their values are ten times the response memory.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_lists_delay_no_prompt_client_and_complete() {
+    static IS_SLOW: AtomicBool = AtomicBool::new(true);
+    const CAPACITY: usize = 24 << 20;
+    let (member, mut client) = evicted(CAPACITY).await;
+    let mut lists = Vec::new();
+    for _ in 0..24 {
+        let mut connection = connect(&member, |bytes| throttle(&IS_SLOW, bytes)).await;
+        for (method, limit) in [("KV/Range", 2), ("KV/RangeStream", 1)].repeat(5) {
+            let mut list = call(&mut connection, method, &RangeRequest { limit, ..all() }).await;
+            lists.push(tokio::spawn(async move {
+                let kvs = match method {
+                    "KV/Range" => list.next::<RangeResponse>().await.unwrap().kvs,
+                    _ => {
+                        list.next::<RangeStreamResponse>()
+                            .await
+                            .unwrap()
+                            .range_response
+                            .unwrap()
+                            .kvs
+                    }
+                };
+                assert!(kvs.iter().map(|kv| kv.value.clone()).eq((0..limit as usize).map(value)));
+            }));
+        }
+    }
+    let reserved = || metric(&member, "quorate_response_memory_bytes") as usize;
+    wait("the memory to fill", || (reserved() > CAPACITY / 2).then_some(()));
+
+    assert_whole(&client.range(all()).await.unwrap());
+    let put = PutRequest { key: "k47".into(), prev_kv: true, ..Default::default() };
+    assert_eq!(client.kv.put(put).await.unwrap().into_inner().prev_kv.unwrap().value, value(47));
+    let mut backup = client.maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
+    while backup.message().await.unwrap().is_some() {}
+    assert!(reserved() <= CAPACITY * 5 / 4);
+    assert!(lists.iter().filter(|list| !list.is_finished()).count() > 100);
+
+    IS_SLOW.store(false, Relaxed);
+    for list in lists {
+        list.await.unwrap();
+    }
+    assert_eq!(metric(&member, "quorate_responses_canceled_total"), 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_warning_names_the_clients_whose_responses_fill_the_memory() {
+    let (member, client) = evicted(4 << 20).await;
+    let keys = long_keys(&client, 4).await;
+    let _unread = [send(&member, "KV/Range", &keys).await, send(&member, "KV/Range", &keys).await];
+    let is_warning = |line: &&str| line.contains("unread responses fill --response-memory-bytes");
+    let line = wait("the warning", || member.log().lines().find(is_warning).map(str::to_owned));
+    assert!(line.contains("127.0.0.1:"), "{line}");
 }

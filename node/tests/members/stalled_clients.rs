@@ -1,12 +1,12 @@
 //! A client that stops reading affects no other client, and no operator.
 
-use std::time::Duration;
-
 use quorate_core::api::etcdserverpb::*;
 
 use crate::common::raw::{Connection, Stream};
 use crate::common::{Server, wait};
-use crate::large_store::{KEYS, all, assert_whole, delete_all, evicted, send, value, watch};
+use crate::large_store::{
+    KEYS, all, assert_whole, delete_all, evicted, long_keys, send, value, watch,
+};
 
 pub fn metric(member: &Server, name: &str) -> f64 {
     let page = member.get("/metrics").1;
@@ -23,27 +23,23 @@ async fn stalled(member: &Server, method: &str, request: &impl prost::Message) -
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_responses_are_canceled_when_another_waits_for_their_memory() {
     let (member, client) = evicted(5 << 20).await;
+    let keys = long_keys(&client, 4).await;
     let mut watcher = watch(&member, "l", true).await;
     let mut read = stalled(&member, "KV/Range", &all()).await;
-    let old = RangeRequest { revision: KEYS as i64 + 1, ..all() };
     let mut write = stalled(&member, "KV/DeleteRange", &delete_all(true)).await;
-    let reserved = || metric(&member, "quorate_response_memory_bytes");
-    wait("three reservations", || (reserved() > 4e6).then_some(()));
     // Each takes the memory of a stalled response, and then stalls too.
-    let mut waiting = Vec::new();
-    for _ in 0..5 {
-        waiting.push(send(&member, "KV/Range", &old).await);
+    let mut waiting = vec![stalled(&member, "KV/Range", &keys).await];
+    for count in [1.0, 2.0] {
+        waiting.push(send(&member, "KV/Range", &keys).await);
+        let is_waiting = || metric(&member, "quorate_responses_waiting") == count;
+        wait("the response to wait", || is_waiting().then_some(()));
     }
-    wait("responses to wait", || {
-        (metric(&member, "quorate_responses_waiting") == 5.0).then_some(())
-    });
     client.put("small", "value").await.unwrap();
     assert_eq!(client.get("small").await.unwrap().as_deref(), Some("value"));
 
     let canceled = || metric(&member, "quorate_responses_canceled_total");
-    wait("three cancellations", || (canceled() >= 3.0).then_some(()));
-    tokio::time::timeout(Duration::from_secs(60), waiting[2].accepted()).await.unwrap().unwrap();
-    assert_whole(&waiting[2].next().await.unwrap());
+    wait("four cancellations", || (canceled() >= 4.0).then_some(()));
+    assert_eq!(waiting[1].next::<RangeResponse>().await.unwrap().kvs.len(), 4);
     let cause = "the response was canceled because the client stopped reading: retry the request";
     assert_eq!(read.next::<RangeResponse>().await.unwrap_err().message(), cause);
     let error = write.next::<DeleteRangeResponse>().await.unwrap_err();
@@ -54,7 +50,7 @@ async fn stalled_responses_are_canceled_when_another_waits_for_their_memory() {
     assert!(line.is_some_and(|line| line.contains("remote=127.0.0.1:")), "{log}");
 
     drop(waiting);
-    wait("release", || (reserved() == 0.0).then_some(()));
+    wait("release", || (metric(&member, "quorate_response_memory_bytes") == 0.0).then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -425,6 +425,8 @@ counters! {
     FaultsDiagnosed = "faults diagnosed",
     /// Times that a member found its disk hung, while a quorum committed without it.
     HungDisks = "hung disks",
+    /// Loads of a value that a slow reader had to release.
+    LoadsRepeated = "loads repeated",
 }
 
 impl Counter {

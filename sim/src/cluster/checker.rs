@@ -157,6 +157,8 @@ observations! {
     fn on_response_memory(member: usize);
     /// A member has looked for stalled clients, and acted.
     fn on_clients_checked(member: usize);
+    /// A member has reached a deadline of the values that responses wait for, and acted.
+    fn on_values_shared(member: usize);
     /// The response to another client's small read would have to wait for memory.
     fn on_small_read_queued(member: usize);
     /// A member has decided how its disks affect it.

@@ -190,6 +190,8 @@ pub enum ReadEvent {
     ClientLeaves(u32),
     /// The member looks for clients that have stopped reading.
     ClientsAreChecked,
+    /// The time has come to take a value from a slow reader, or to load one again.
+    ValuesAreShared,
     /// A response begins to load the values that it omits.
     ResponseBegins(u64),
     /// A watch stream has its memory, or its client has read a message or left.

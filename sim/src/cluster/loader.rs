@@ -34,7 +34,8 @@ pub struct Loader {
 struct Load {
     waiter: Waiter,
     values: Values,
-    queued: QueuedLoad,
+    /// `None` for a repeated load, which is neither retried nor offered to the cache.
+    queued: Option<QueuedLoad>,
 }
 
 /// What continues after a load.
@@ -50,6 +51,10 @@ pub enum Waiter {
 #[derive(Clone, Copy, Debug)]
 pub enum LoadDecision {
     Queued(u64, QueuedLoad),
+    Repeated {
+        load: u64,
+        starts_thread: bool,
+    },
     Retried(u64, Option<QueuedLoad>),
     /// An idle thread takes this load, or exits.
     Taken(Option<u64>),
@@ -119,19 +124,39 @@ pub fn push(
     let Some(loader) = loader(cluster, member) else { return };
     let (number, queued) = (loader.next, loader.queue.push(loader.next));
     loader.next += 1;
-    loader.loads.insert(number, Load { waiter, values, queued });
+    loader.loads.insert(number, Load { waiter, values, queued: Some(queued) });
     cluster.report(hooks.checker.on_load(cluster, member, LoadDecision::Queued(number, queued)));
     activities::observe(cluster, member);
     wait(cluster, member, number, queued);
     hooks.moment(cluster, member, Moment::Loads);
 }
 
+/// Queues the load of a value that a slow reader had to release.
+pub fn push_repeated(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    reader: u32,
+    values: Values,
+) {
+    let Some(loader) = loader(cluster, member) else { return };
+    let (load, starts_thread) = (loader.next, loader.queue.push_repeated(loader.next));
+    loader.next += 1;
+    loader.loads.insert(load, Load { waiter: Waiter::SlowReader(reader), values, queued: None });
+    cluster.out.count(Counter::LoadsRepeated);
+    let decision = LoadDecision::Repeated { load, starts_thread };
+    cluster.report(hooks.checker.on_load(cluster, member, decision));
+    if starts_thread {
+        start_thread(cluster, member);
+    }
+}
+
 /// Retries a load that has not finished in time.
 pub fn retry(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
     let Some(loader) = loader(cluster, member) else { return };
-    let Some(load) = loader.loads.get_mut(&number) else { return };
-    let queued = loader.queue.retry(load.queued);
-    load.queued = queued.unwrap_or(load.queued);
+    let Some(Load { queued: Some(load), .. }) = loader.loads.get_mut(&number) else { return };
+    let queued = loader.queue.retry(*load);
+    *load = queued.unwrap_or(*load);
     cluster.report(hooks.checker.on_load(cluster, member, LoadDecision::Retried(number, queued)));
     if let Some(queued) = queued {
         cluster.out.count(Counter::LoadsRetried);
@@ -141,11 +166,15 @@ pub fn retry(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u6
 
 fn wait(cluster: &mut Cluster, member: usize, number: u64, queued: QueuedLoad) {
     if queued.starts_thread {
-        let delay = cluster.plan.settings.scheduling_delay;
-        router::schedule(cluster, member, delay, ReadEvent::ThreadStarts);
+        start_thread(cluster, member);
     }
     let delay = (queued.retry_after.as_micros() as Micros).max(1);
     router::schedule(cluster, member, delay, ReadEvent::LoadIsLate(number));
+}
+
+fn start_thread(cluster: &mut Cluster, member: usize) {
+    let delay = cluster.plan.settings.scheduling_delay;
+    router::schedule(cluster, member, delay, ReadEvent::ThreadStarts);
 }
 
 /// Gives an idle thread its next load.
@@ -175,9 +204,11 @@ pub fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64
 
 /// Offers the loaded values to the cache, and repeats the step that requested them.
 pub fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
-    let Some(Load { waiter, values, .. }) = remove(cluster, member, number) else { return };
+    let Some(Load { waiter, values, queued }) = remove(cluster, member, number) else { return };
     take(cluster, hooks, member);
-    offer(cluster, hooks, member, &values);
+    if queued.is_some() {
+        offer(cluster, hooks, member, &values);
+    }
     match waiter {
         Waiter::Call(origin, mut route) => {
             *route.values() = values;

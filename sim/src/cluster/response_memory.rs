@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
+use quorate_core::limits::LoadKind;
 use quorate_core::router::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 use quorate_core::types::Ticks;
 use quorate_core::watch::StreamId;
@@ -47,6 +49,8 @@ pub struct Budget {
     requests: u64,
     /// When the pending check was scheduled. A pause can delay it beyond its period.
     check_scheduled: Option<Micros>,
+    /// When the earliest pending event for sharing values is due.
+    share_scheduled: Option<Micros>,
 }
 
 #[derive(Debug)]
@@ -62,6 +66,24 @@ pub struct Ticket {
     pub unread_since: Option<Micros>,
     /// For how long the member's checks have seen that.
     pub seen_stalled: Micros,
+    /// Whether it is in the large pool.
+    pub is_large: bool,
+    pub value: ValueState,
+}
+
+/// What has happened to the value that a response is sending.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ValueState {
+    /// The bytes that it waits for.
+    pub wanted: Option<usize>,
+    /// The bytes that it has loaded or is loading, if they exceed a piece.
+    pub borrowed: usize,
+    /// When its first piece was sent, since it was loaded.
+    pub sent_since: Option<Micros>,
+    /// Whether it had to release the value.
+    pub is_lost: bool,
+    /// The size limit of its latest piece.
+    piece: usize,
 }
 
 impl Owner {
@@ -99,6 +121,7 @@ impl Budget {
             memory: ResponseMemory::new(limits),
             requests: 0,
             check_scheduled: None,
+            share_scheduled: None,
         }
     }
 
@@ -126,6 +149,7 @@ impl Budget {
             (ticket.bytes, ticket.max_bytes) = (bytes, factor * bytes);
         }
         self.requests += 1;
+        ticket.is_large |= bytes > self.limits.small;
         ticket.waiting = (!self.memory.reserve(ticket.id, bytes)).then_some((self.requests, now));
         ticket.waiting.is_none()
     }
@@ -134,7 +158,54 @@ impl Budget {
     pub fn shrink(&mut self, owner: Owner, bytes: usize) {
         let Some(ticket) = self.tickets.get_mut(&owner) else { return };
         (ticket.bytes, ticket.max_bytes) = (ticket.bytes.min(bytes), ticket.max_bytes.min(bytes));
+        ticket.is_large = ticket.bytes > self.limits.small;
         self.memory.shrink(ticket.id, bytes);
+    }
+
+    /// From now on, a response may reserve only what it `held` and three of the smallest pieces.
+    /// Call [`perform_actions`] afterwards.
+    pub fn start_stream(&mut self, owner: Owner, held: usize) {
+        let Some(ticket) = self.tickets.get_mut(&owner) else { return };
+        let bytes = held + 3 * self.limits.small / 16;
+        (ticket.bytes, ticket.max_bytes) = (ticket.bytes.min(bytes), ticket.max_bytes.min(bytes));
+        self.memory.start_stream(ticket.id, held);
+        // Either pool is right for a stream that reserves little.
+        ticket.is_large |= self.memory.large_bytes(ticket.id) > 0;
+    }
+
+    pub fn next_piece(&mut self, owner: Owner, now: Micros) -> usize {
+        let ticket = self.tickets.get_mut(&owner).expect("it is sending");
+        ticket.value.piece = self.memory.next_piece(ticket.id, Duration::from_micros(now));
+        ticket.value.piece
+    }
+
+    /// Call [`perform_actions`] afterwards.
+    pub fn borrow_values(&mut self, owner: Owner, bytes: usize, now: Micros) -> bool {
+        let Ticket { id, value, .. } = self.tickets.get_mut(&owner).expect("it is sending");
+        let is_granted = self.memory.borrow_values(*id, bytes, Duration::from_micros(now));
+        if !is_granted {
+            (value.wanted, value.borrowed, value.sent_since) = (Some(bytes), 0, None);
+        } else if bytes > value.piece.max(value.borrowed) {
+            (value.borrowed, value.sent_since) = (bytes, None);
+        }
+        is_granted
+    }
+
+    pub fn load_kind(&self, owner: Owner) -> LoadKind {
+        self.memory.load_kind(self.tickets[&owner].id)
+    }
+
+    /// Call [`perform_actions`] afterwards.
+    pub fn finish_piece(&mut self, owner: Owner, has_value: bool, now: Micros) -> bool {
+        let Ticket { id, value, .. } = self.tickets.get_mut(&owner).expect("it is sending");
+        let may_keep = self.memory.finish_piece(*id, has_value, Duration::from_micros(now));
+        if may_keep {
+            value.sent_since.get_or_insert(now);
+        } else {
+            (value.borrowed, value.sent_since) = (0, None);
+        }
+        value.is_lost = false;
+        may_keep
     }
 
     pub fn is_waiting(&self, owner: Owner) -> bool {
@@ -156,7 +227,16 @@ pub fn open(cluster: &mut Cluster, member: usize, owner: Owner) {
             Owner::SlowReader(_) => memory.open(owner.connection()),
             Owner::Stream(_) => memory.open_watch(owner.connection()),
         };
-        Ticket { id, bytes: 0, max_bytes: 0, waiting: None, unread_since: None, seen_stalled: 0 }
+        Ticket {
+            id,
+            bytes: 0,
+            max_bytes: 0,
+            waiting: None,
+            unread_since: None,
+            seen_stalled: 0,
+            is_large: false,
+            value: ValueState::default(),
+        }
     });
     schedule_check(cluster, member);
 }
@@ -198,6 +278,27 @@ pub fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     schedule_check(cluster, member);
 }
 
+/// Lets the core take values from slow readers, for those that wait.
+pub fn share_values(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let now = cluster.now;
+    let Some(budget) = budget(cluster, member) else { return };
+    budget.share_scheduled.take_if(|due| *due <= now);
+    budget.memory.advance(Duration::from_micros(now));
+    perform_actions(cluster, hooks, member);
+    cluster.report(hooks.checker.on_values_shared(cluster, member));
+}
+
+fn schedule_share(cluster: &mut Cluster, member: usize) {
+    let now = cluster.now;
+    let Some(budget) = budget(cluster, member) else { return };
+    let Some(deadline) = budget.memory.next_deadline() else { return };
+    let due = (deadline.as_nanos().div_ceil(1000) as Micros).max(now + 1);
+    if budget.share_scheduled.is_none_or(|scheduled| due < scheduled) {
+        budget.share_scheduled = Some(due);
+        router::schedule(cluster, member, due - now, ReadEvent::ValuesAreShared);
+    }
+}
+
 fn schedule_check(cluster: &mut Cluster, member: usize) {
     let now = cluster.now;
     let Some(budget) = budget(cluster, member) else { return };
@@ -217,6 +318,10 @@ pub fn perform_actions(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
         let found = running.budget.tickets.iter().find(|(_, ticket)| ticket.id == id);
         let owner = *found.expect("a closed response has no actions").0;
         let has_effect = match owner {
+            Owner::SlowReader(number) if action == ResponseAction::ReleaseValue => {
+                running.readers.release_value(number);
+                true
+            }
             _ if action != ResponseAction::Unpin => true,
             Owner::SlowReader(number) => running.readers.unpin(number),
             Owner::Stream(stream) => running.streams.unpin(stream),
@@ -228,6 +333,7 @@ pub fn perform_actions(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
         }
     }
     cluster.report(hooks.checker.on_response_memory(cluster, member));
+    schedule_share(cluster, member);
     // Closing a ticket causes further actions, so it comes last.
     for owner in canceled {
         match owner {
@@ -242,6 +348,7 @@ fn record(cluster: &mut Cluster, member: usize, owner: Owner, action: ResponseAc
     let (ticket, name) = (budget.tickets.get_mut(&owner).expect("it has an action"), Name(member));
     if action == ResponseAction::Resume {
         ticket.waiting = None;
+        ticket.value.borrowed = ticket.value.wanted.take().unwrap_or(0);
         let event = match owner {
             Owner::SlowReader(number) => ReadEvent::RequestResumes(number),
             Owner::Stream(stream) => ReadEvent::StreamContinues(stream),
@@ -249,9 +356,14 @@ fn record(cluster: &mut Cluster, member: usize, owner: Owner, action: ResponseAc
         router::schedule(cluster, member, 1, event);
     } else if action == ResponseAction::Cancel {
         let buffered = if ticket.waiting.take().is_some() { 0 } else { budget.limits.small };
-        (ticket.bytes, ticket.max_bytes) = (buffered, buffered);
+        (ticket.bytes, ticket.max_bytes) =
+            (ticket.bytes.min(buffered), ticket.max_bytes.min(buffered));
+        (ticket.is_large, ticket.value) = (false, ValueState::default());
         cluster.out.count(Counter::ResponsesCanceled);
         cluster.log(format_args!("{name} cancels {owner}, which has stalled"));
+    } else if action == ResponseAction::ReleaseValue {
+        ticket.value = ValueState { is_lost: true, ..ValueState::default() };
+        cluster.log(format_args!("{name} takes a partly sent value from {owner}"));
     } else {
         cluster.out.count(Counter::ResponsesUnpinned);
         cluster.log(format_args!("{name} unpins the history of {owner}"));

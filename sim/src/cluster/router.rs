@@ -242,9 +242,8 @@ pub fn on_read_event(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ev
         ReadEvent::LoadIsLate(load) => loader::retry(cluster, hooks, member, load),
         ReadEvent::LoadReads(load) => loader::read(cluster, hooks, member, load),
         ReadEvent::LoadReturns(load) => loader::finish(cluster, hooks, member, load),
-        ReadEvent::ClientReads(reader) => {
-            slow_readers::send(cluster, hooks, member, reader, Values::deferred());
-        }
+        ReadEvent::ClientReads(reader) => slow_readers::next_piece(cluster, hooks, member, reader),
+        ReadEvent::ValuesAreShared => response_memory::share_values(cluster, hooks, member),
         ReadEvent::RequestResumes(reader) => slow_readers::resume(cluster, hooks, member, reader),
         ReadEvent::ClientLeaves(reader) => slow_readers::disconnect(cluster, hooks, member, reader),
         ReadEvent::ClientsAreChecked => response_memory::check_clients(cluster, hooks, member),

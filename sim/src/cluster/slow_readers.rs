@@ -1,13 +1,15 @@
 //! Sends responses piece by piece, to clients that read slowly or stop reading.
 //!
 //! As in the server, a read waits for its memory, and loads the values of a piece when its client
-//! has read the previous one. A stalled client loses its response when others wait for its memory,
+//! has read the previous one. A slow client loses a partly sent value when others wait for that
+//! memory. A stalled client loses its response when others wait for the memory of its references,
 //! and its pin when the removal of compacted history waits.
 
 use std::collections::BTreeMap;
 use std::task::Poll;
 
 use quorate_core::api::{Failure, Unavailable, short_header};
+use quorate_core::limits::LoadKind;
 use quorate_core::router::{Call, Request, Response, Route};
 use quorate_core::store::{InParts, LazyMessage, Pin, Record, Values};
 
@@ -28,8 +30,9 @@ pub const STEP_KEYS: usize = 6;
 /// How a client reads. When the faults end, it reads the rest at once or disconnects.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    pub piece_bytes: usize,
-    /// The time that it takes for a piece, or `None` if it never reads one.
+    /// It pauses after reading this many bytes.
+    pub burst_bytes: usize,
+    /// The length of that pause, or `None` if it never reads.
     pub pause: Option<Micros>,
     /// When it disconnects, counted from the start of the response.
     pub timeout: Option<Micros>,
@@ -48,6 +51,12 @@ struct Reader {
     /// The request, between two of its steps.
     route: Option<Route>,
     body: Option<(LazyMessage, Option<Pin>)>,
+    /// The size limit of the current piece.
+    piece_bytes: usize,
+    /// The bytes that the client has read since its last pause.
+    burst: usize,
+    /// A partly sent value, or the request for one while the reader waits for its memory.
+    values: Option<Values>,
 }
 
 /// A request, and what its client has received.
@@ -59,7 +68,7 @@ pub struct SlowRead {
     pub announced: Option<(i64, usize)>,
     /// The bytes of values that the response held when it began.
     pub preloaded: usize,
-    /// The maximum number of values that were loaded for one piece, and the size of a piece.
+    /// The number of values and the size of the piece that has loaded the most values per byte.
     pub largest_load: (usize, usize),
     pub received: Vec<u8>,
     /// Whether a timeout or a snapshot install has ended the protection of its values.
@@ -94,6 +103,17 @@ impl SlowReaders {
         self.all.values_mut().for_each(|reader| reader.read.is_unpinned = true);
     }
 
+    /// Drops a partly sent value.
+    pub fn release_value(&mut self, number: u32) {
+        self.all.get_mut(&number).expect("it has a value").values = None;
+    }
+
+    /// Returns the bytes of the loaded values that a reader has between two pieces.
+    pub fn kept_bytes(&self, number: u32) -> usize {
+        let values = self.all.get(&number).and_then(|reader| reader.values.as_ref());
+        values.filter(|values| !values.is_waiting()).map_or(0, Values::memory)
+    }
+
     /// Lets compaction remove a response's values. Returns whether they were pinned.
     pub fn unpin(&mut self, number: u32) -> bool {
         let Some(Reader { read, body: Some((_, pin)), .. }) = self.all.get_mut(&number) else {
@@ -101,6 +121,16 @@ impl SlowReaders {
         };
         read.is_unpinned |= pin.is_some();
         pin.take().is_some()
+    }
+}
+
+impl Reader {
+    /// Returns when the client has read a piece, if it ever does.
+    fn pause_after(&mut self, bytes: usize) -> Option<Micros> {
+        self.burst += bytes;
+        let is_over = self.burst >= self.pace.burst_bytes;
+        self.burst %= self.pace.burst_bytes;
+        self.pace.pause.map(|pause| if is_over { pause } else { 0 })
     }
 }
 
@@ -112,12 +142,14 @@ pub fn submit(cluster: &mut Cluster, member: usize, number: u32, call: Call, pac
         request: call.request.clone(),
         announced: None,
         preloaded: 0,
-        largest_load: (0, pace.piece_bytes),
+        largest_load: (0, 1),
         received: Vec::new(),
         is_unpinned: false,
         interruption: None,
     };
-    running.readers.all.insert(number, Reader { read, pace, route: None, body: None });
+    let reader =
+        Reader { read, pace, route: None, body: None, piece_bytes: 0, burst: 0, values: None };
+    running.readers.all.insert(number, reader);
     response_memory::open(cluster, member, Owner::SlowReader(number));
     cluster.submit(member, CallOrigin::SlowRead(number), call);
 }
@@ -137,8 +169,11 @@ pub fn suspend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: 
 }
 
 pub fn resume(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
-    if let Some(route) = reader(cluster, member, number).and_then(|reader| reader.route.take()) {
+    let Some(reader) = reader(cluster, member, number) else { return };
+    if let Some(route) = reader.route.take() {
         router::advance(cluster, hooks, member, CallOrigin::SlowRead(number), route);
+    } else if let Some(values) = reader.values.take() {
+        load(cluster, hooks, member, number, values);
     }
 }
 
@@ -164,7 +199,7 @@ pub fn respond(
     };
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(reader) = running.readers.all.get_mut(&number) else { return };
-    running.budget.shrink(Owner::SlowReader(number), message.memory());
+    running.budget.start_stream(Owner::SlowReader(number), message.held_memory());
     reader.read.preloaded = held.saturating_sub(keys * size_of::<Record>());
     reader.read.announced = Some((revision, message.len()));
     let pin = message.take_pin();
@@ -178,10 +213,19 @@ pub fn respond(
         Name(member)
     ));
     response_memory::perform_actions(cluster, hooks, member);
-    send(cluster, hooks, member, number, Values::deferred());
+    next_piece(cluster, hooks, member, number);
 }
 
-/// Sends the next piece, unless its values must be loaded first.
+/// Starts a piece, because the client has read the previous one.
+pub fn next_piece(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let Some(reader) = running.readers.all.get_mut(&number) else { return };
+    reader.piece_bytes = running.budget.next_piece(Owner::SlowReader(number), cluster.now);
+    let values = reader.values.take().unwrap_or_else(Values::deferred);
+    send(cluster, hooks, member, number, values);
+}
+
+/// Sends that piece, unless its values must be loaded first.
 pub fn send(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -190,32 +234,53 @@ pub fn send(
     mut values: Values,
 ) {
     let Some(running) = cluster.hosts[member].running() else { return };
-    let Some(Reader { read, pace, body: Some((message, _)), .. }) =
-        running.readers.all.get_mut(&number)
-    else {
-        return;
-    };
-    let (store, Pace { piece_bytes, pause, .. }) = (&running.store, *pace);
-    let piece = backend_reads::step(|| message.next_piece(|| store, piece_bytes, &mut values));
-    read.largest_load.0 = read.largest_load.0.max(values.requested().count());
-    running.budget.set_unread_since(Owner::SlowReader(number), None);
+    let Some(reader) = running.readers.all.get_mut(&number) else { return };
+    let Reader { read, body: Some((message, _)), piece_bytes: max, .. } = reader else { return };
+    let (store, owner) = (&running.store, Owner::SlowReader(number));
+    let piece = backend_reads::step(|| message.next_slice(|| store, *max, &mut values));
+    let ((most, of_bytes), requested) = (read.largest_load, values.requested().count());
+    if requested > 1 && requested * of_bytes > most * *max {
+        read.largest_load = (requested, *max);
+    }
+    running.budget.set_unread_since(owner, None);
     match piece {
         Err(error) => backend_reads::exit(cluster, hooks, member, error),
         Ok(Poll::Pending) => {
-            loader::push(cluster, hooks, member, Waiter::SlowReader(number), values);
+            if running.budget.borrow_values(owner, values.memory(), cluster.now) {
+                response_memory::perform_actions(cluster, hooks, member);
+                return load(cluster, hooks, member, number, values);
+            }
+            reader.values = Some(values);
+            cluster.log(format_args!("{} delays a value of {owner} for memory", Name(member)));
+            response_memory::perform_actions(cluster, hooks, member);
         }
         Ok(Poll::Ready(Err(_))) => {
             interrupt(cluster, hooks, member, number, Interruption::ValuesRemoved);
         }
         Ok(Poll::Ready(Ok(piece))) => {
             read.received.extend_from_slice(&piece);
-            running.budget.set_unread_since(Owner::SlowReader(number), Some(cluster.now));
+            running.budget.set_unread_since(owner, Some(cluster.now));
             if message.is_empty() {
-                finish(cluster, hooks, member, number, Ok(()));
-            } else if let Some(pause) = pause.map(|pause| values::within_faults(cluster, pause)) {
+                return finish(cluster, hooks, member, number, Ok(()));
+            }
+            if running.budget.finish_piece(owner, values.memory() > 0, cluster.now) {
+                reader.values = Some(values);
+            }
+            if let Some(pause) = reader.pause_after(piece.len()) {
+                let pause = values::within_faults(cluster, pause);
                 router::schedule(cluster, member, pause, ReadEvent::ClientReads(number));
             }
+            response_memory::perform_actions(cluster, hooks, member);
         }
+    }
+}
+
+/// Loads values for which the reader has the memory.
+fn load(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32, values: Values) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    match running.budget.load_kind(Owner::SlowReader(number)) {
+        LoadKind::First => loader::push(cluster, hooks, member, Waiter::SlowReader(number), values),
+        LoadKind::Repeated => loader::push_repeated(cluster, hooks, member, number, values),
     }
 }
 

@@ -1,4 +1,5 @@
 //! Loads start in order, share a thread until they are late, and mostly bypass a full cache.
+//! Repeated loads come after all others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,6 +21,7 @@ pub struct Loads(BTreeMap<usize, Process>);
 #[derive(Debug, Default)]
 struct Process {
     queued: BTreeSet<u64>,
+    repeated: BTreeSet<u64>,
     threads: usize,
     bypasses: u8,
 }
@@ -45,6 +47,15 @@ impl Process {
                 self.queued.insert(load);
                 self.wait("new", next, self.threads.max(1))
             }
+            LoadDecision::Repeated { load, starts_thread } => {
+                self.repeated.insert(load);
+                let expected = self.threads.max(1);
+                self.threads += usize::from(starts_thread);
+                let threads = self.threads;
+                (threads != expected).then(|| {
+                    format!("runs {threads} threads after a repeated load; expected {expected}")
+                })
+            }
             LoadDecision::Retried(load, next) => match (self.queued.contains(&load), next) {
                 (true, Some(next)) => self.wait("late", next, max_threads.min(self.threads + 1)),
                 (false, None) => None,
@@ -54,7 +65,7 @@ impl Process {
             LoadDecision::Taken(load) => {
                 self.threads -= usize::from(load.is_none());
                 let name = |it: Option<u64>| it.map_or("no load".into(), |it| format!("load {it}"));
-                let oldest = self.queued.pop_first();
+                let oldest = self.queued.pop_first().or_else(|| self.repeated.pop_first());
                 (load != oldest)
                     .then(|| format!("gave a thread {}; expected {}", name(load), name(oldest)))
             }

@@ -7,7 +7,10 @@
 //! | Is canceled while it holds memory | Its client has stalled, and another response waits for that memory |
 //! | Loses its pin | Its client has stalled for longer, and readers keep compacted history |
 //!
-//! Conversely, no response keeps waiting for the memory of a stalled client.
+//! A response that is being sent reserves only its references and its smallest pieces, so slow
+//! readers fill no pool with their values. Those that they keep fit beside the reservations.
+//! Conversely, no response keeps waiting for the memory of a stalled client, or for the first load
+//! of a value while a slow client keeps one.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +20,7 @@ use crate::base::time::{Micros, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::response_memory::{Budget, Owner, Ticket};
+use crate::cluster::slow_readers::SlowReaders;
 use crate::cluster::sweeper::has_compacted_history;
 use crate::cluster::{Cluster, Name};
 
@@ -28,7 +32,11 @@ impl Checker for ResponseMemory {
     }
 
     fn on_response_memory(&mut self, cluster: &Cluster, member: usize) -> Check {
-        check(cluster, member, |pools| pools.check_waits().and_then(|()| pools.check_totals()))
+        check(cluster, member, |pools| {
+            pools.check_waits()?;
+            pools.check_totals()?;
+            pools.check_values()
+        })
     }
 
     fn on_response_action(
@@ -52,21 +60,26 @@ impl Checker for ResponseMemory {
     fn on_clients_checked(&mut self, cluster: &Cluster, member: usize) -> Check {
         check(cluster, member, |pools| pools.check_no_wait_for_stalled())
     }
+
+    fn on_values_shared(&mut self, cluster: &Cluster, member: usize) -> Check {
+        check(cluster, member, |pools| pools.check_no_wait_for_slow())
+    }
 }
 
 type Finding = Result<(), String>;
 
 fn check(cluster: &Cluster, member: usize, rule: impl FnOnce(Pools) -> Finding) -> Check {
     let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
-    rule(Pools { budget: &running.budget, now: cluster.now }).or_else(|what| {
-        Violation::of(Invariant::ResponseMemory, format!("{} {what}", Name(member)))
-    })
+    rule(Pools { budget: &running.budget, readers: &running.readers, now: cluster.now }).or_else(
+        |what| Violation::of(Invariant::ResponseMemory, format!("{} {what}", Name(member))),
+    )
 }
 
 /// The tickets of one member at one instant.
 #[derive(Clone, Copy)]
 struct Pools<'a> {
     budget: &'a Budget,
+    readers: &'a SlowReaders,
     now: Micros,
 }
 
@@ -75,12 +88,8 @@ impl<'a> Pools<'a> {
         self.budget.tickets.iter().map(|(owner, ticket)| (*owner, ticket))
     }
 
-    fn is_large(self, ticket: &Ticket) -> bool {
-        ticket.bytes > self.budget.limits.small
-    }
-
     fn holders(self, is_large: bool) -> impl Iterator<Item = (Owner, &'a Ticket)> {
-        self.tickets().filter(move |(_, it)| it.waiting.is_none() && self.is_large(it) == is_large)
+        self.tickets().filter(move |(_, it)| it.waiting.is_none() && it.is_large == is_large)
     }
 
     fn held(self, is_large: bool, by: impl Fn(Owner) -> bool) -> usize {
@@ -103,14 +112,14 @@ impl<'a> Pools<'a> {
         all.sort_by_key(|(_, ticket)| ticket.waiting);
         let mut seen = BTreeSet::new();
         all.retain(|(owner, ticket)| {
-            seen.insert((owner.connection(), self.is_large(ticket))) && !self.must_read(*owner)
+            seen.insert((owner.connection(), ticket.is_large)) && !self.must_read(*owner)
         });
         all
     }
 
     fn check_waits(self) -> Finding {
         let (queue, capacity) = (self.queue(), self.budget.limits.capacity);
-        if let Some((owner, ticket)) = queue.iter().find(|(_, it)| !self.is_large(it)) {
+        if let Some((owner, ticket)) = queue.iter().find(|(_, it)| !it.is_large) {
             return Err(format!(
                 "delays a small response of {} bytes to {owner}, whose client has {} bytes unread; \
                  expected no wait",
@@ -150,6 +159,9 @@ impl<'a> Pools<'a> {
         let all = self.tickets().filter(|(_, it)| it.waiting.is_none());
         let (min, max) =
             all.fold((0, 0), |(min, max), (_, it)| (min + it.bytes, max + it.max_bytes));
+        let values: usize = self.tickets().map(|(_, it)| it.value.borrowed).sum();
+        // Larger pieces may take an eighth of the capacity.
+        let (min, max) = (min + values, max + values + capacity / 8);
         if !(min..=max).contains(&reported) {
             let expected = reported.clamp(min, max);
             return Err(format!("reserves {reported} bytes for responses; expected {expected}"));
@@ -163,6 +175,44 @@ impl<'a> Pools<'a> {
         Ok(())
     }
 
+    /// Returns the readers that keep a value between two pieces, with its size.
+    fn keepers(self) -> impl Iterator<Item = (Owner, &'a Ticket, usize)> {
+        let kept = self.tickets().map(move |(owner, ticket)| match owner {
+            Owner::SlowReader(number) => (owner, ticket, self.readers.kept_bytes(number)),
+            Owner::Stream(_) => (owner, ticket, 0),
+        });
+        kept.filter(|(_, ticket, bytes)| *bytes > 0 && ticket.value.sent_since.is_some())
+    }
+
+    /// One value may be kept whatever its size, and so may a sixteenth of the capacity.
+    fn check_values(self) -> Finding {
+        let (capacity, kept) = (self.budget.limits.capacity, self.keepers().map(|it| it.2));
+        let (count, bytes) = kept.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes));
+        let reserved: usize = self.holders(true).map(|(_, it)| it.bytes).sum();
+        let max = capacity.saturating_sub(reserved).max(capacity / 16);
+        if count > 1 && bytes > max {
+            return Err(format!(
+                "keeps {bytes} bytes of values for readers; expected at most {max}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_no_wait_for_slow(self) -> Finding {
+        let waiting = self.tickets().find(|(_, it)| it.value.wanted.is_some() && !it.value.is_lost);
+        let sending_for = |it: &Ticket| it.value.sent_since.map_or(0, |since| self.now - since);
+        // The server's clients are slow after 200 ms, and stalled after 10 s.
+        let slow = self.keepers().find(|(_, it, _)| sending_for(it) > self.stall_timeout() / 50);
+        match waiting.zip(slow) {
+            Some(((owner, _), (keeper, ticket, _))) => Err(format!(
+                "lets {owner} wait for the memory of a value that {keeper} has been reading for \
+                 {}; expected its release",
+                Span(sending_for(ticket))
+            )),
+            None => Ok(()),
+        }
+    }
+
     fn check_cancel(self, owner: Owner) -> Finding {
         let (ticket, timeout) = (&self.budget.tickets[&owner], self.stall_timeout());
         if let Some((_, since)) = ticket.waiting {
@@ -173,7 +223,7 @@ impl<'a> Pools<'a> {
             }
             return Err(format!("cancels {owner}, which only waits for its turn"));
         }
-        if !self.is_large(ticket) || self.queue().is_empty() {
+        if !ticket.is_large || self.queue().is_empty() {
             return Err(format!("cancels {owner}, although no response waits for its memory"));
         }
         self.check_stalled("cancels", owner, timeout)

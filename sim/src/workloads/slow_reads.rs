@@ -67,12 +67,12 @@ fn request(rng: Fate, newest: i64) -> Request {
 }
 
 fn pace(rng: Fate) -> Pace {
-    let piece_bytes = [1, 100, 400, 2000][rng.named("piece").below(4) as usize];
+    let burst_bytes = [40, 100, 400, 2000][rng.named("piece").below(4) as usize];
     let pause = Some((2 * MILLI) << rng.named("pause").below(8));
     let timeout = Some(rng.named("timeout").below(3 * SECOND));
     match rng.named("pace").below(8) {
-        0 => Pace { piece_bytes, pause: None, timeout },
-        1 => Pace { piece_bytes, pause, timeout },
-        _ => Pace { piece_bytes, pause, timeout: None },
+        0 => Pace { burst_bytes, pause: None, timeout },
+        1 => Pace { burst_bytes, pause, timeout },
+        _ => Pace { burst_bytes, pause, timeout: None },
     }
 }

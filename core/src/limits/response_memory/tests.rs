@@ -1,4 +1,4 @@
-use super::ResponseAction::{Cancel, Resume, Unpin};
+use super::ResponseAction::{Cancel, ReleaseValue, Resume, Unpin};
 use super::*;
 
 const SECOND: Ticks = Ticks::from_millis(1000);
@@ -186,4 +186,43 @@ fn only_a_wait_for_other_connections_counts_as_a_delay() {
     memory.close(held);
     stall(&mut memory, 1);
     assert_eq!(memory.longest_delay(), Ticks(0));
+}
+
+/// Starts a stream, and asks for the memory of its first value.
+fn stream(memory: &mut ResponseMemory, bytes: usize, now: Duration) -> (ResponseId, bool) {
+    let id = hold(memory, memory.last, 20);
+    memory.start_stream(id, 0);
+    memory.next_piece(id, now);
+    (id, memory.borrow_values(id, bytes, now))
+}
+
+#[test]
+fn a_slow_client_releases_its_value_for_a_waiting_one_and_loads_it_again_last() {
+    let (mut memory, at) = (new_memory(), Duration::from_millis);
+    let (slow, has_value) = stream(&mut memory, 300, at(0));
+    assert!(has_value && memory.finish_piece(slow, true, at(0)));
+    let (prompt, has_value) = stream(&mut memory, 300, at(10));
+    assert!(!has_value);
+    assert_eq!(memory.next_deadline(), Some(at(200)));
+    memory.advance(at(200));
+    assert_eq!(memory.take_actions(), [(slow, ReleaseValue), (prompt, Resume)]);
+    assert!(memory.reserved() <= 400);
+
+    memory.next_piece(slow, at(300));
+    assert_eq!(memory.load_kind(slow), LoadKind::Repeated);
+    assert!(!memory.borrow_values(slow, 300, at(300)));
+    let (later, _) = stream(&mut memory, 300, at(310));
+    for (finished, next) in [(prompt, later), (later, slow)] {
+        memory.finish_piece(finished, false, at(320));
+        assert_eq!(memory.take_actions(), [(next, Resume)]);
+    }
+}
+
+#[test]
+fn a_value_is_kept_while_nothing_else_needs_its_memory() {
+    let mut memory = new_memory();
+    let (slow, _) = stream(&mut memory, 300, Duration::ZERO);
+    assert!(memory.finish_piece(slow, true, Duration::ZERO));
+    memory.advance(Duration::from_secs(60));
+    assert_eq!((memory.take_actions(), memory.next_deadline()), (Vec::new(), None));
 }

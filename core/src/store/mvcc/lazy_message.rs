@@ -28,6 +28,8 @@ use crate::store::Store;
 pub struct LazyMessage {
     parts: VecDeque<Part>,
     len: usize,
+    /// The sent bytes of the first item.
+    offset: usize,
     pin: Option<Pin>,
 }
 
@@ -45,11 +47,18 @@ enum Part {
     Pairs(u8, Box<Pairs>),
 }
 
-/// The unit at which a piece can end.
+/// The unit at which a piece ends, unless that is too long.
 enum Item<'a> {
     Bytes(&'a [u8]),
     Record(u8, &'a Record),
     Value(u8, Reference),
+}
+
+/// Collects a range of the bytes that it is given.
+struct Piece {
+    bytes: Vec<u8>,
+    to_skip: usize,
+    len: usize,
 }
 
 impl LazyMessage {
@@ -71,16 +80,19 @@ impl LazyMessage {
     /// Estimates the memory that the message takes while it is sent.
     #[must_use]
     pub fn memory(&self) -> usize {
-        let (mut held, mut largest) = (self.parts.len() * Self::PART_BYTES, 0);
-        for part in &self.parts {
-            let (memory, value) = match part {
-                Part::Bytes(bytes) => (bytes.len(), 0),
-                Part::Value(_, reference) => (0, reference.field_len()),
-                Part::Pairs(_, pairs) => (pairs.memory(), pairs.largest()),
-            };
-            (held, largest) = (held + memory, largest.max(value));
-        }
-        held + sending_memory(self.len, largest)
+        self.held_memory() + sending_memory(self.len, false)
+    }
+
+    /// Like [`Self::memory`], without the pieces.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held_memory(&self) -> usize {
+        let memory = |part: &Part| match part {
+            Part::Bytes(bytes) => bytes.len(),
+            Part::Value(..) => 0,
+            Part::Pairs(_, pairs) => pairs.memory(),
+        };
+        self.parts.len() * Self::PART_BYTES + self.parts.iter().map(memory).sum::<usize>()
     }
 
     /// Takes the guard that protects the values from compaction, so that the driver can release it
@@ -146,12 +158,26 @@ impl LazyMessage {
         max: usize,
         values: &mut Values,
     ) -> Poll<Result<Bytes, ValuesRemoved>> {
-        let (mut count, mut bytes, mut references) = (0, 0, Vec::new());
+        let first = self.items().next().map_or(0, |item| item.len() - self.offset);
+        self.next_slice(lock, max.max(first), values)
+    }
+
+    /// Like [`Self::next_piece`], but splits a longer key-value. If that was loaded, it stays in
+    /// `values` until its last piece. Without it, the next call requests it again.
+    #[doc(hidden)]
+    pub fn next_slice<S: Deref<Target = Store>>(
+        &mut self,
+        lock: impl FnOnce() -> S,
+        max: usize,
+        values: &mut Values,
+    ) -> Poll<Result<Bytes, ValuesRemoved>> {
+        let (mut count, mut end, mut references) = (0, 0, Vec::new());
         for item in self.items() {
-            if bytes + item.len() > max && count > 0 {
+            // The rest of a split item is alone, or its load would need more than its own size.
+            if count > 0 && (self.offset > 0 || end + item.len() > max) {
                 break;
             }
-            (count, bytes) = (count + 1, bytes + item.len());
+            (count, end) = (count + 1, end + item.len());
             if let Item::Value(_, reference) = item {
                 references.push(reference);
             }
@@ -163,26 +189,36 @@ impl LazyMessage {
                 let stored = space.referenced(reference).map_err(|_| ValuesRemoved)?;
                 records.push((reference.at(), stored));
             }
-            ready!(space.fetch_for_client(&records, values));
+            // A split value is one hit or miss of the cache.
+            ready!(match self.offset {
+                0 => space.fetch_for_client(&records, values),
+                _ => space.fetch_records(records.iter().copied(), values),
+            });
         }
-        let (mut piece, mut records) = (Vec::with_capacity(bytes), records.into_iter());
+        let mut piece = Piece::new(self.offset, max.min(end - self.offset));
+        let mut records = records.into_iter();
         for item in self.items().take(count) {
             match item {
-                Item::Bytes(bytes) => piece.extend_from_slice(bytes),
-                Item::Record(tag, record) => encode_field(tag, record, &mut piece),
-                Item::Value(tag, _) => {
+                Item::Bytes(bytes) => piece.put(bytes),
+                Item::Record(tag, record) => piece.put_field(tag, record),
+                Item::Value(tag, reference) => {
                     let (at, stored) = records.next().expect("each reference was looked up");
-                    encode_field(tag, values.record(at, stored), &mut piece);
+                    let record = values.record(at, stored);
+                    assert!(reference.is_whole(record), "a record differs from its reference");
+                    piece.put_field(tag, record);
                 }
             }
         }
         drop(records);
         drop(store);
-        values.clear();
-        assert_eq!(piece.len(), bytes, "a record has another length than its reference");
-        self.skip(count);
-        self.len -= bytes;
-        Poll::Ready(Ok(piece.into()))
+        self.len -= piece.bytes.len();
+        self.offset += piece.bytes.len();
+        if self.offset == end {
+            values.clear();
+            self.skip(count);
+            self.offset = 0;
+        }
+        Poll::Ready(Ok(piece.bytes.into()))
     }
 
     /// Encodes the rest at once, blocking on the backend.
@@ -211,6 +247,29 @@ impl LazyMessage {
                 Some(_) | None => drop(self.parts.pop_front()),
             }
         }
+    }
+}
+
+impl Piece {
+    fn new(start: usize, len: usize) -> Self {
+        Self { bytes: Vec::with_capacity(len), to_skip: start, len }
+    }
+
+    fn put(&mut self, bytes: &[u8]) {
+        let (skipped, rest) = bytes.split_at(self.to_skip.min(bytes.len()));
+        self.to_skip -= skipped.len();
+        self.bytes.extend_from_slice(&rest[..rest.len().min(self.len - self.bytes.len())]);
+    }
+
+    fn put_field(&mut self, tag: u8, record: &Record) {
+        let len = record.as_ref().len();
+        if self.to_skip == 0 && self.bytes.len() + field_len(len) <= self.len {
+            return encode_field(tag, record, &mut self.bytes);
+        }
+        let mut head = Vec::from([tag]);
+        encode_varint(len as u64, &mut head);
+        self.put(&head);
+        self.put(record.as_ref());
     }
 }
 

@@ -13,6 +13,7 @@ use prost::encoding::encode_varint;
 
 use super::{KeySpace, Pin, Record, Revision, Stored, Values};
 use crate::api::{Refusal, field_len};
+use crate::limits::{PIECE_RANGE, PIECES_PER_STREAM};
 
 /// The usual size of a piece of a response. Smaller ones cost a fast client more wakeups.
 pub const PIECE_BYTES: usize = 256 << 10;
@@ -40,7 +41,6 @@ pub struct Pairs {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Deferred {
     references: VecDeque<Reference>,
-    largest: usize,
     pin: Option<Pin>,
 }
 
@@ -80,11 +80,6 @@ impl Pairs {
 
     pub fn memory(&self) -> usize {
         self.copied + self.len() * size_of::<Reference>()
-    }
-
-    /// Returns the size of the largest deferred record.
-    pub fn largest(&self) -> usize {
-        self.deferred.as_ref().map_or(0, |rest| rest.largest)
     }
 
     pub fn has_deferred(&self) -> bool {
@@ -133,7 +128,6 @@ impl Pairs {
             self.records.shrink_to_fit();
             Box::new(Deferred { references, ..Deferred::default() })
         });
-        deferred.largest = deferred.largest.max(reference.field_len());
         self.bytes += reference.field_len();
         &mut deferred.references
     }
@@ -219,9 +213,12 @@ pub fn encode_field(tag: u8, record: &Record, out: &mut impl BufMut) {
     out.put_slice(record.as_ref());
 }
 
-/// Estimates the memory for sending `total` bytes, given the `largest` key-value: one piece that is
-/// loaded, one that is encoded, and one in the transport.
+/// Estimates the memory that sending `total` bytes must reserve: all of a small response that
+/// `is_loaded`, and otherwise the smallest pieces.
 #[must_use]
-pub fn sending_memory(total: usize, largest: usize) -> usize {
-    total.min(3 * largest.max(PIECE_BYTES))
+pub fn sending_memory(total: usize, is_loaded: bool) -> usize {
+    if is_loaded && total <= PIECE_BYTES {
+        return total;
+    }
+    total.min(PIECES_PER_STREAM * PIECE_BYTES / PIECE_RANGE)
 }

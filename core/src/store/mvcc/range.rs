@@ -72,6 +72,8 @@ pub struct Cursor {
     pairs: Pairs,
     /// The memory that the complete result will probably take.
     expected: usize,
+    /// The probable number of its key-values, or 0 if filters make that unpredictable.
+    expected_pairs: usize,
 }
 
 #[derive(Debug)]
@@ -186,6 +188,7 @@ impl KeySpace {
             sorter: plan.sort.map(sorter),
             pairs: Pairs::with_capacity(capacity(returned)),
             expected,
+            expected_pairs: capacity(returned),
         })
     }
 
@@ -314,8 +317,12 @@ impl Cursor {
         if self.matched > plan.limit {
             return;
         }
-        let may_hold =
-            !self.pairs.has_deferred() && values.hold.allows(self.pairs.bytes() + stored.len());
+        // A slow client would keep the first values of a large result in memory for a long time.
+        let seems_large = matches!(values.hold, Hold::Small(_))
+            && !values.hold.allows(self.expected_pairs.saturating_mul(stored.len()));
+        let may_hold = !self.pairs.has_deferred()
+            && !seems_large
+            && values.hold.allows(self.pairs.bytes() + stored.len());
         match stored {
             Stored::Held(record) if may_hold => {
                 self.pairs.push_back(record.clone());

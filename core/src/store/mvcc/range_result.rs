@@ -138,12 +138,13 @@ impl Found {
 
     /// Estimates the memory that the response takes while it is sent.
     pub(crate) fn response_memory(&self) -> usize {
-        self.memory() + sending_memory(self.pairs.bytes(), self.pairs.largest())
+        self.memory() + sending_memory(self.pairs.bytes(), self.is_loaded())
     }
 
     /// Estimates the memory of a streamed range that begins with this page.
     pub(crate) fn stream_memory(&self) -> usize {
-        sending_memory(usize::MAX, self.pairs.bytes())
+        let held = if self.is_loaded() { self.pairs.bytes() } else { 0 };
+        held + self.memory() + sending_memory(usize::MAX, false)
     }
 
     /// Moves up to `budget` key-values to `out`. Returns whether none remain.

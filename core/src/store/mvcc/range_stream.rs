@@ -18,7 +18,7 @@ use core::task::Poll;
 
 use super::range_result::Found;
 use super::retained::merge;
-use super::{KeySpace, MAX_LOAD_COST, Pairs, Pin, Scope, Values};
+use super::{Hold, KeySpace, MAX_LOAD_COST, Pairs, Pin, Reference, Scope, Values};
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
 
@@ -70,17 +70,22 @@ impl KeySpace {
         if !self.removal.keeps(cursor.at) && !self.is_claimed_by(&cursor.pin) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
-        let pairs = self.next_page(request, &mut cursor, budget, values);
+        let first = cursor.next.clone().unwrap_or_else(|| request.key.to_vec());
+        let mut pairs = self.next_page(request, &mut cursor, budget, values);
         let Some(next) = &cursor.next else {
             let more = cursor.beyond_limit > 0 && !request.count_only;
             let count =
                 i64::try_from(cursor.sent + cursor.beyond_limit).expect("keys fit in memory");
-            return Ok(StreamStep::Last(Found { revision: cursor.current, pairs, more, count }));
+            pairs.protect(|| cursor.pin);
+            let mut found = Found { revision: cursor.current, pairs, more, count };
+            found.claim(request, 1);
+            return Ok(StreamStep::Last(found));
         };
-        if pairs.last().is_none() {
+        if pairs.last().is_none() && !pairs.has_deferred() {
             return Ok(StreamStep::More(cursor));
         }
-        cursor.pin.shrink(Scope::keys(request, next, cursor.at));
+        let first_unloaded = if pairs.has_deferred() { &first } else { next };
+        cursor.pin.shrink(Scope::keys(request, first_unloaded, cursor.at));
         Ok(StreamStep::Page(
             Found { revision: cursor.current, pairs, more: false, count: 0 },
             cursor,
@@ -109,6 +114,11 @@ impl KeySpace {
                 continue;
             };
             let stored = self.stored(at);
+            if matches!(values.hold, Hold::Nothing) && !request.keys_only {
+                pairs.defer(Reference::new(at, stored.len()));
+                (left, cursor.sent) = (left - 1, cursor.sent + 1);
+                continue;
+            }
             let ahead = || {
                 let visible = walk.clone().take(MAX_LOAD_COST).filter_map(|it| it.at(cursor.at));
                 visible.take(limit_of(request) - cursor.sent - 1)

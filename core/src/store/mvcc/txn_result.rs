@@ -94,9 +94,8 @@ impl FoundTxn {
 
     /// See [`Found::response_memory`].
     pub(crate) fn response_memory(&self) -> usize {
-        let largest = self.ranges.iter().map(|range| range.pairs.largest()).max().unwrap_or(0);
         let bytes = self.ranges.iter().map(|range| range.pairs.bytes()).sum();
-        self.memory() + sending_memory(bytes, largest)
+        self.memory() + sending_memory(bytes, self.is_loaded())
     }
 
     /// The fields before the operations.

@@ -58,6 +58,8 @@ pub enum Hold {
     Small(u32),
     /// Up to this many bytes that are in memory.
     Cached(u32),
+    /// None, not even in a page of a streamed range.
+    Nothing,
 }
 
 impl Hold {
@@ -65,6 +67,7 @@ impl Hold {
         match self {
             Self::All => true,
             Self::Small(max) | Self::Cached(max) => bytes <= max as usize,
+            Self::Nothing => false,
         }
     }
 }
@@ -103,6 +106,14 @@ impl Values {
         Self { hold: Hold::Small(bytes), ..self }
     }
 
+    /// Makes the pages of a streamed range refer to their values too. The driver must send a page
+    /// before it reads the next.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn streaming_pages(self) -> Self {
+        Self { hold: Hold::Nothing, ..self }
+    }
+
     /// Returns the number of values that responses have found in memory since the last call.
     pub fn take_hits(&mut self) -> u32 {
         mem::take(&mut self.hits)
@@ -113,7 +124,9 @@ impl Values {
     }
 
     /// Returns the size of the requested and loaded values.
-    pub(crate) fn memory(&self) -> usize {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory(&self) -> usize {
         self.load.as_ref().map_or(0, |load| {
             let loaded = load.loaded.values().map(|record| record.as_ref().len());
             load.wanted.iter().map(|wanted| wanted.len as usize).chain(loaded).sum()

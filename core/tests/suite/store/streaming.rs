@@ -84,6 +84,32 @@ fn compact_all(cached: &mut Cached) {
 }
 
 #[test]
+fn slices_of_any_size_form_the_message_although_values_are_released_between_them() {
+    let mut cached = Cached::filled();
+    let (store, range) = (&mut cached.node.store, RangeRequest { limit: 30, ..all() });
+    let message = |store: &mut Store| find(store, &range, |_| true).into_message(short_header(1));
+    let whole = message(store);
+    let whole = send(store, whole, usize::MAX).unwrap();
+    for seed in 0..20 {
+        let (mut random, mut message) = (Random::new(seed), message(store));
+        let (mut sent, mut values) = (Vec::new(), Values::deferred());
+        while !message.is_empty() {
+            let max = 1 << random.below(9);
+            let Poll::Ready(slice) = message.next_slice(|| &*store, max, &mut values) else {
+                values.load();
+                continue;
+            };
+            assert!((1..=max).contains(&slice.as_ref().unwrap().len()));
+            sent.extend(slice.unwrap());
+            if random.below(3) == 0 {
+                values = Values::deferred();
+            }
+        }
+        assert!(sent == whole, "seed {seed}");
+    }
+}
+
+#[test]
 fn values_with_long_common_prefixes_are_sorted_without_holding_them() {
     for seed in 0..40 {
         let (mut random, mut node, mut kvs) = (Random::new(seed), Node::new(), Vec::new());

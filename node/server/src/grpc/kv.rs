@@ -149,12 +149,12 @@ fn respond(
     mut delivery: Delivery,
     failing: FailureMode,
 ) -> Response<Body> {
-    if let Some(ticket) = delivery.reservation.ticket() {
-        ticket.shrink(encoded.memory());
-    }
     match encoded {
         Encoded::Whole(message) => success(match delivery.reservation.ticket() {
-            Some(ticket) => responses::hold(unary::body(message), Arc::clone(ticket)),
+            Some(ticket) => {
+                ticket.shrink(message.len());
+                responses::hold(unary::body(message), Arc::clone(ticket))
+            }
             None => unary::body(message),
         }),
         Encoded::Lazy(message) => {
@@ -163,7 +163,8 @@ fn respond(
             };
             let pinned = message.take_pin().map_or(Pinned::Nothing, Pinned::Pin);
             let ticket = delivery.reservation.into_ticket(&member.responses);
-            let mut pieces = Pieces::new(member, message, failing);
+            ticket.start_stream(message.held_memory());
+            let mut pieces = Pieces::new(member, message, Some(Arc::clone(&ticket)), failing);
             let load_time = delivery.report.take().map(|report| pieces.complete(report));
             let body = responses::into_body(pieces.into_stream());
             let mut response =

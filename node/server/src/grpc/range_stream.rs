@@ -1,7 +1,7 @@
 //! RangeStream: a range that is read, encoded and sent page by page.
 //!
-//! The next page is read when the client has taken the previous one. So a stream holds one page,
-//! whatever the size of its range and the pace of its client.
+//! The next page is read when the client has taken the previous one. So a stream holds the
+//! references of one page, whatever the size of its range and the pace of its client.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use quorate_core::api::{Failure, Refusal};
 use quorate_core::router::{
     Call, Next, Request as RouterRequest, Response as RouterResponse, Route,
 };
-use quorate_core::store::{InParts, ValuesRemoved};
+use quorate_core::store::{InParts, LazyMessage, ValuesRemoved};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
@@ -24,7 +24,7 @@ use super::{caller, unexpected};
 use crate::diagnostics::slow::{Report, Stopwatch, Summary};
 use crate::member::Member;
 use crate::member::delivery::Delivery;
-use crate::responses::{self, Client, FailureMode, Pieces, Pinned};
+use crate::responses::{self, Client, FailureMode, Pieces, Pinned, Ticket};
 
 /// The protobuf tag of the `RangeResponse` in a message of the stream.
 const RESPONSE: u8 = 0x0a;
@@ -32,6 +32,8 @@ const RESPONSE: u8 = 0x0a;
 /// A stream in progress. Dropping it reports the call.
 struct Pages {
     member: Arc<Member>,
+    /// Set once the first page is read.
+    ticket: Option<Arc<Ticket>>,
     page: Option<Pieces>,
     /// The call, until its last page is read.
     route: Option<Route>,
@@ -51,20 +53,26 @@ pub async fn serve(
     let summary = Summary::of_call(&call.request);
     let route = Some(member.calls().begin(call).await.map_err(status)?);
     let report = Report::of_stream(summary);
-    let mut pages = Box::new(Pages { member, page: None, route, report });
+    let mut pages = Box::new(Pages { member, ticket: None, page: None, route, report });
     let mut delivery = Delivery::new(Some(client));
-    pages.read_page(&mut delivery).await.map_err(status)?;
+    let mut first = pages.read_page(&mut delivery).await.map_err(status)?;
     let ticket = delivery.reservation.into_ticket(&pages.member.responses);
-    let pinned = if pages.route.is_some() { Pinned::Body } else { Pinned::Nothing };
+    ticket.start_stream(first.as_ref().map_or(0, LazyMessage::held_memory));
+    let pinned = match first.as_mut().and_then(LazyMessage::take_pin) {
+        Some(pin) => Pinned::Pin(pin),
+        None if pages.route.is_some() => Pinned::Body,
+        None => Pinned::Nothing,
+    };
+    pages.ticket = Some(Arc::clone(&ticket));
+    pages.begin_page(first);
     let body = responses::into_body(stream::try_unfold(pages, Pages::next_piece));
     Ok(success(responses::supervise_and_hold(body, ticket, pinned, FailureMode::Retryable)))
 }
 
 impl Pages {
     /// Reads the next page, if there is one.
-    async fn read_page(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
-        self.page = None;
-        let Some(mut route) = self.route.take() else { return Ok(()) };
+    async fn read_page(&mut self, delivery: &mut Delivery) -> Result<Option<LazyMessage>, Failure> {
+        let Some(mut route) = self.route.take() else { return Ok(None) };
         let (member, mut stopwatch) = (&self.member, Stopwatch::new());
         let result = member.calls().advance(&mut route, None, delivery, &mut stopwatch).await;
         self.report.add_step(&stopwatch, result.err());
@@ -82,9 +90,12 @@ impl Pages {
         };
         self.report.add_page(found.pairs(), found.encoded_len(header));
         let message = found.into_message(header).into_field(RESPONSE);
-        let message = responses::framed(message).expect("a page is small");
-        self.page = Some(Pieces::new(Arc::clone(member), message, FailureMode::Retryable));
-        Ok(())
+        Ok(Some(responses::framed(message).expect("a page is small")))
+    }
+
+    fn begin_page(&mut self, page: Option<LazyMessage>) {
+        let (member, ticket) = (Arc::clone(&self.member), self.ticket.clone());
+        self.page = page.map(|page| Pieces::new(member, page, ticket, FailureMode::Retryable));
     }
 
     async fn next_piece(mut self: Box<Self>) -> Result<Option<(Bytes, Box<Self>)>, Status> {
@@ -92,13 +103,14 @@ impl Pages {
             if let Some(piece) = page.next().await? {
                 return Ok(Some((piece, self)));
             }
-            self.read_page(&mut Delivery::new(None)).await.map_err(|failure| match failure {
+            let page = self.read_page(&mut Delivery::new(None)).await;
+            self.begin_page(page.map_err(|failure| match failure {
                 // The revision was readable when the stream began.
                 Failure::Refused(Refusal::Compacted) => {
                     FailureMode::Retryable.status(ValuesRemoved)
                 }
                 Failure::Refused(_) | Failure::Unavailable(_) => status(failure),
-            })?;
+            })?);
         }
         Ok(None)
     }

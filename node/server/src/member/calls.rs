@@ -127,10 +127,10 @@ impl<'a> Calls<'a> {
         Ok(OmittedPairs::decode(&partial, encoded.into()))
     }
 
-    /// Admits a call, which [`Calls::advance`] then executes.
+    /// Admits a streamed range, which [`Calls::advance`] then executes.
     pub async fn begin(&self, call: Call) -> Result<Route, Failure> {
         self.admit(&call).await?;
-        self.route(call, Values::deferred())
+        self.route(call, Values::deferred().streaming_pages())
     }
 
     fn route(&self, call: Call, values: Values) -> Result<Route, Failure> {

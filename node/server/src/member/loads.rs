@@ -50,8 +50,7 @@ impl ValueLoader {
         let result = loop {
             let Some(load) = queued else { break loaded.await };
             if load.starts_thread {
-                let queue = Arc::clone(&self.queue);
-                tokio::task::spawn_blocking(move || serve(&queue));
+                self.start_thread();
             }
             match timeout(load.retry_after, &mut loaded).await {
                 Ok(result) => break result,
@@ -61,6 +60,22 @@ impl ValueLoader {
         // A failed read has stopped the member.
         *values = result.map_err(|_| Unavailable::Stopped)?;
         Ok(())
+    }
+
+    /// Loads a value that a slow client had to release, after all other loads.
+    pub async fn load_again(&self, values: &mut Values) -> Result<(), Unavailable> {
+        self.misses.add(values.requested().count() as u64);
+        let (reply, loaded) = oneshot::channel();
+        if self.queue.lock().push_repeated((mem::take(values), reply)) {
+            self.start_thread();
+        }
+        *values = loaded.await.map_err(|_| Unavailable::Stopped)?;
+        Ok(())
+    }
+
+    fn start_thread(&self) {
+        let queue = Arc::clone(&self.queue);
+        tokio::task::spawn_blocking(move || serve(&queue));
     }
 
     /// Counts the values that a response has found in memory.

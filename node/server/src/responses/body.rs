@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
@@ -70,11 +70,13 @@ struct Unsent {
     /// The rest of a frame that was too large.
     rest: Bytes,
     pinned: Pinned,
+    /// Set while the body waits for its client, when the transport does not poll it by itself.
+    waker: Option<Waker>,
 }
 
 struct Supervised {
     sending: Arc<Sending>,
-    _ticket: Arc<Ticket>,
+    ticket: Arc<Ticket>,
     failing: FailureMode,
     has_ended: bool,
     max_frame: usize,
@@ -84,18 +86,11 @@ struct Supervised {
 
 /// Makes a body cancelable.
 pub fn supervise(body: Body, ticket: Arc<Ticket>, pinned: Pinned, failing: FailureMode) -> Body {
-    let unsent = Mutex::new(Some(Unsent { body, rest: Bytes::new(), pinned }));
+    let unsent = Mutex::new(Some(Unsent { body, rest: Bytes::new(), pinned, waker: None }));
     let sending = Arc::new(Sending { unsent, was_polled: true.into(), is_idle: false.into() });
     ticket.attach(Arc::clone(&sending));
     let (max_frame, last_frame) = (MIN_FRAME, None);
-    Body::new(Supervised {
-        sending,
-        _ticket: ticket,
-        failing,
-        has_ended: false,
-        max_frame,
-        last_frame,
-    })
+    Body::new(Supervised { sending, ticket, failing, has_ended: false, max_frame, last_frame })
 }
 
 /// Applies a [`Supervision`].
@@ -158,7 +153,10 @@ impl Sending {
     }
 
     pub fn cancel(&self) {
-        let _unsent = self.unsent.lock().take();
+        let unsent = self.unsent.lock().take();
+        if let Some(Unsent { waker: Some(waker), .. }) = unsent {
+            waker.wake();
+        }
     }
 
     /// Lets compaction remove the values. Returns whether they were pinned.
@@ -202,7 +200,7 @@ impl HttpBody for Supervised {
         let sending = Arc::clone(&self.sending);
         sending.was_polled.store(true, Relaxed);
         let mut guard = sending.unsent.lock();
-        let Some(Unsent { body, rest, .. }) = &mut *guard else {
+        let Some(Unsent { body, rest, waker, .. }) = &mut *guard else {
             self.has_ended = true;
             return Poll::Ready(Some(Ok(Frame::trailers(trailers(
                 &self.failing.status(Canceled),
@@ -211,7 +209,9 @@ impl HttpBody for Supervised {
         let is_whole = rest.is_empty();
         if is_whole {
             let polled = Pin::new(body).poll_frame(context);
-            sending.is_idle.store(polled.is_pending(), Relaxed);
+            let awaits_client = polled.is_pending() && self.ticket.awaits_client();
+            *waker = awaits_client.then(|| context.waker().clone());
+            sending.is_idle.store(polled.is_pending() && !awaits_client, Relaxed);
             match polled {
                 Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
                     *rest = frame.into_data().unwrap_or_default();
@@ -225,7 +225,8 @@ impl HttpBody for Supervised {
                 }
             }
         }
-        let max = if rest.len() > MIN_FRAME { self.next_max_frame() } else { MIN_FRAME };
+        let fits = rest.len() <= MIN_FRAME || self.ticket.is_streaming();
+        let max = if fits { rest.len() } else { self.next_max_frame() };
         let data = if is_whole && rest.len() <= max {
             std::mem::take(rest)
         } else {

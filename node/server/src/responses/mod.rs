@@ -3,17 +3,20 @@
 //! ```text
 //!   Reservation --reserve, wait--> Ticket --held by--> the body and its unsent frames
 //!   every second: check each body for a stalled client --> cancel it, or release its pin
+//!   at its deadlines: take partly sent values from slow clients, for those that wait
 //! ```
 
 mod body;
+mod holders;
 mod pieces;
+mod ticket;
+mod transport;
 
 use std::collections::{HashMap, HashSet};
-use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
-use std::time::Duration;
+use std::task::Waker;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_common::clock::TICK;
@@ -23,17 +26,25 @@ use quorate_common::net::remote::Remote;
 use quorate_common::net::traffic::Flow;
 use quorate_core::limits::SendProgress;
 use quorate_core::router::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
+use quorate_core::store::Values;
 use quorate_core::types::Ticks;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use self::body::Sending;
 pub use self::body::{
     FailureMode, Pinned, Supervision, hold, supervise, supervise_and_hold, supervise_if_marked,
 };
 pub use self::pieces::{LoadTime, Pieces, framed, into_body};
+pub use self::ticket::{Reservation, Ticket};
+pub use self::transport::FrameLimit;
 use crate::member::Member;
 
 /// How often clients are checked for progress.
 const CHECK_MILLIS: u64 = 1000;
+/// The delay of a response from which a warning names the holders of the memory, and how often.
+const WARNING_DELAY: Duration = Duration::from_secs(2);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The responses of one member that hold or wait for memory.
 pub struct Responses {
@@ -43,11 +54,15 @@ pub struct Responses {
     /// The responses that were canceled because their client had stalled.
     pub canceled: Counter,
     log: Throttle,
+    created: Instant,
+    has_earlier_deadline: Notify,
 }
 
 struct State {
     memory: ResponseMemory,
     entries: HashMap<ResponseId, Entry>,
+    /// The deadline of the memory that the timer waits for.
+    deadline: Option<Duration>,
 }
 
 struct Entry {
@@ -56,6 +71,8 @@ struct Entry {
     progress: SendProgress,
     turn: Turn,
     body: Option<Arc<Sending>>,
+    /// A partly sent value, between two pieces.
+    values: Option<Values>,
 }
 
 enum Turn {
@@ -72,20 +89,6 @@ pub struct Client {
     address: Option<SocketAddr>,
 }
 
-/// A registered response. Dropping it releases its memory.
-pub struct Ticket {
-    responses: Arc<Responses>,
-    id: ResponseId,
-}
-
-/// The memory of one response. A tiny response, or one for the member itself, is never registered.
-#[derive(Default)]
-pub struct Reservation {
-    client: Option<Client>,
-    ticket: Option<Arc<Ticket>>,
-    is_waiting: bool,
-}
-
 /// The client stopped reading while others needed its memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Canceled;
@@ -99,8 +102,14 @@ impl Client {
 impl Responses {
     pub fn new(capacity: usize) -> Arc<Self> {
         let memory = ResponseMemory::new(ResponseLimits::new(capacity));
-        let state = Mutex::new(State { memory, entries: HashMap::new() });
-        Arc::new(Self { state, capacity, canceled: Counter::default(), log: Throttle::default() })
+        Arc::new(Self {
+            state: Mutex::new(State { memory, entries: HashMap::new(), deadline: None }),
+            capacity,
+            canceled: Counter::default(),
+            log: Throttle::default(),
+            created: Instant::now(),
+            has_earlier_deadline: Notify::new(),
+        })
     }
 
     /// Returns the reserved bytes, and the number of responses that wait.
@@ -132,13 +141,46 @@ impl Responses {
         let mut state = self.state.lock();
         let id = open(&mut state.memory, client.connection);
         let (Client { address, flow, .. }, progress) = (client, SendProgress::default());
-        let entry = Entry { address, flow, progress, turn: Turn::Running, body: None };
+        let entry =
+            Entry { address, flow, progress, turn: Turn::Running, body: None, values: None };
         state.entries.insert(id, entry);
-        Arc::new(Ticket { responses: Arc::clone(self), id })
+        Arc::new(Ticket::new(Arc::clone(self), id))
+    }
+
+    fn now(&self) -> Duration {
+        self.created.elapsed()
+    }
+
+    /// Advances the memory at each of its deadlines.
+    async fn share_values(&self) {
+        loop {
+            let deadline = self.update(|state| {
+                state.memory.advance(self.now());
+                state.deadline = state.memory.next_deadline();
+                state.deadline
+            });
+            let earlier = self.has_earlier_deadline.notified();
+            match deadline {
+                Some(deadline) => _ = timeout(deadline.saturating_sub(self.now()), earlier).await,
+                None => earlier.await,
+            }
+        }
+    }
+
+    fn warn_about_holders(&self) {
+        let clients = {
+            let State { memory, entries, .. } = &*self.state.lock();
+            holders::describe(entries.iter().map(|(id, it)| (it.address, memory.large_bytes(*id))))
+        };
+        tracing::warn!(
+            clients,
+            "large responses are waiting, because unread responses fill --response-memory-bytes; \
+             disconnect these clients, make them read pages, or raise that flag"
+        );
     }
 
     fn check_clients(&self, is_removal_blocked: bool) {
-        self.update(|State { memory, entries }| {
+        self.update(|State { memory, entries, .. }| {
             let mut stalled = HashSet::new();
             for (id, Entry { flow, progress, body, .. }) in entries {
                 let is_blocked = body.as_ref().is_some_and(|body| body.is_stalled());
@@ -158,9 +200,12 @@ impl Responses {
     fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state);
-        let mut due = Vec::new();
+        let (mut due, mut released) = (Vec::new(), Vec::new());
         for (id, action) in state.memory.take_actions() {
             let entry = state.entries.get_mut(&id).expect("a closed response has no actions");
+            if matches!(action, ResponseAction::ReleaseValue | ResponseAction::Cancel) {
+                released.extend(entry.values.take());
+            }
             let turn = match action {
                 ResponseAction::Resume => Turn::Running,
                 ResponseAction::Cancel => Turn::Canceled,
@@ -174,6 +219,12 @@ impl Responses {
                 Turn::Running | Turn::Canceled => None,
             };
             due.push((action, waker, entry.body.clone(), entry.address));
+        }
+        if let Some(deadline) = state.memory.next_deadline()
+            && state.deadline.is_none_or(|awaited| deadline < awaited)
+        {
+            state.deadline = Some(deadline);
+            self.has_earlier_deadline.notify_one();
         }
         drop(state);
         for (action, waker, body, address) in due {
@@ -197,107 +248,27 @@ impl Responses {
     }
 }
 
-/// Checks for stalled clients, for as long as the runtime runs.
+/// Checks for slow and stalled clients, for as long as the runtime runs.
 pub async fn watch_clients(member: Arc<Member>) {
+    tokio::join!(member.responses.share_values(), check_periodically(&member));
+}
+
+async fn check_periodically(member: &Member) {
+    let (responses, mut warned_at) = (&member.responses, None::<Instant>);
     loop {
-        tokio::time::sleep(Duration::from_millis(CHECK_MILLIS)).await;
-        member.responses.check_clients(member.update_held(|held| held.is_history_pinned()));
-    }
-}
-
-impl Ticket {
-    /// Waits until the response holds at least `bytes`.
-    pub async fn acquire(&self, bytes: usize) -> Result<(), Canceled> {
-        if self.reserve(bytes) { Ok(()) } else { self.wait().await }
-    }
-
-    /// See [`ResponseMemory::shrink`].
-    pub fn shrink(&self, bytes: usize) {
-        self.responses.update(|state| state.memory.shrink(self.id, bytes));
-    }
-
-    fn reserve(&self, bytes: usize) -> bool {
-        self.responses.update(|state| {
-            let is_granted = state.memory.reserve(self.id, bytes);
-            let turn = &mut state.entry(self.id).turn;
-            if !is_granted && matches!(turn, Turn::Running) {
-                *turn = Turn::Waiting(None);
-            }
-            is_granted
-        })
-    }
-
-    async fn wait(&self) -> Result<(), Canceled> {
-        poll_fn(|context| match &mut self.responses.state.lock().entry(self.id).turn {
-            Turn::Running => Poll::Ready(Ok(())),
-            Turn::Canceled => Poll::Ready(Err(Canceled)),
-            Turn::Waiting(waker) => {
-                *waker = Some(context.waker().clone());
-                Poll::Pending
-            }
-        })
-        .await
-    }
-
-    fn attach(&self, body: Arc<Sending>) {
-        self.responses.state.lock().entry(self.id).body = Some(body);
-    }
-}
-
-impl Drop for Ticket {
-    fn drop(&mut self) {
-        let _entry = self.responses.update(|state| {
-            state.memory.close(self.id);
-            state.entries.remove(&self.id)
-        });
+        sleep(Duration::from_millis(CHECK_MILLIS)).await;
+        responses.check_clients(member.update_held(|held| held.is_history_pinned()));
+        if responses.longest_delay() >= WARNING_DELAY
+            && warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+        {
+            warned_at = Some(Instant::now());
+            responses.warn_about_holders();
+        }
     }
 }
 
 impl State {
     fn entry(&mut self, id: ResponseId) -> &mut Entry {
         self.entries.get_mut(&id).expect("its ticket exists")
-    }
-}
-
-impl Reservation {
-    pub fn new(client: Option<Client>) -> Self {
-        Self { client, ..Self::default() }
-    }
-
-    /// Grows to at least `bytes`. If this returns false, drop the response and [`Self::wait`].
-    pub fn reserve(&mut self, responses: &Arc<Responses>, bytes: usize) -> bool {
-        if bytes > ResponseLimits::EXEMPT {
-            self.is_waiting = self.register(responses).is_some_and(|ticket| !ticket.reserve(bytes));
-        }
-        !self.is_waiting
-    }
-
-    pub fn is_waiting(&self) -> bool {
-        self.is_waiting
-    }
-
-    /// Waits for the memory that [`Self::reserve`] did not get.
-    pub async fn wait(&mut self) -> Result<(), Canceled> {
-        self.is_waiting = false;
-        match &self.ticket {
-            Some(ticket) => ticket.wait().await,
-            None => Ok(()),
-        }
-    }
-
-    /// Returns the ticket, if the response is registered.
-    pub fn ticket(&self) -> Option<&Arc<Ticket>> {
-        self.ticket.as_ref()
-    }
-
-    /// Returns the ticket for a streamed body. Panics if the response has no client.
-    pub fn into_ticket(mut self, responses: &Arc<Responses>) -> Arc<Ticket> {
-        Arc::clone(self.register(responses).expect("the response is for a client"))
-    }
-
-    /// Returns the ticket of a response for a client, however small it is.
-    fn register(&mut self, responses: &Arc<Responses>) -> Option<&Arc<Ticket>> {
-        let client = self.client.as_ref()?;
-        Some(self.ticket.get_or_insert_with(|| responses.open(client.clone())))
     }
 }

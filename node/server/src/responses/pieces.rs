@@ -11,12 +11,14 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use quorate_common::grpc::framing::PREFIX;
 use quorate_common::grpc::protocol::status;
+use quorate_core::limits::LoadKind;
 use quorate_core::store::{LazyMessage, PIECE_BYTES, Values};
 use tokio::runtime::Handle;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::FailureMode;
+use super::ticket::NextPiece;
+use super::{FailureMode, Ticket};
 use crate::diagnostics::slow::Report;
 use crate::member::Member;
 use crate::member::queues::stream::trailers;
@@ -28,6 +30,8 @@ const LARGE_DROP_BYTES: usize = 1 << 20;
 pub struct Pieces {
     member: Arc<Member>,
     message: LazyMessage,
+    /// `None` if the member itself reads the message.
+    ticket: Option<Arc<Ticket>>,
     failing: FailureMode,
     /// Completed when the message is sent or abandoned.
     report: Option<(Box<Report>, LoadTime)>,
@@ -63,8 +67,14 @@ pub fn into_body(pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'sta
 }
 
 impl Pieces {
-    pub fn new(member: Arc<Member>, message: LazyMessage, failing: FailureMode) -> Self {
-        Self { member, message, failing, report: None }
+    /// The ticket must have [started a stream](Ticket::start_stream).
+    pub fn new(
+        member: Arc<Member>,
+        message: LazyMessage,
+        ticket: Option<Arc<Ticket>>,
+        failing: FailureMode,
+    ) -> Self {
+        Self { member, message, ticket, failing, report: None }
     }
 
     /// Adds the time of the pieces to a call's report.
@@ -77,18 +87,39 @@ impl Pieces {
         if self.message.is_empty() {
             return Ok(None);
         }
-        let (member, start, mut values) = (&self.member, Instant::now(), Values::deferred());
-        let piece = loop {
-            match self.message.next_piece(|| member.store(), PIECE_BYTES, &mut values) {
-                Poll::Ready(piece) => break piece,
-                Poll::Pending => member.load_and_cache(&mut values).await.map_err(status)?,
-            }
+        let Some(ticket) = self.ticket.clone() else {
+            return self.encode(PIECE_BYTES, &mut Values::deferred()).await.map(Some);
         };
-        member.loads.count_hits(&mut values);
+        let NextPiece { max_bytes, mut values, permit } = ticket.next_piece().await;
+        let piece = self.encode(max_bytes, &mut values).await?;
+        ticket.finish_piece(values);
+        Ok(Some(permit.attach(piece)))
+    }
+
+    async fn encode(&mut self, max_bytes: usize, values: &mut Values) -> Result<Bytes, Status> {
+        let (member, mut start) = (&self.member, Instant::now());
+        let piece = loop {
+            let polled = self.message.next_slice(|| member.store(), max_bytes, values);
+            if let Poll::Ready(piece) = polled {
+                break piece;
+            }
+            let mut kind = LoadKind::First;
+            if let Some(ticket) = &self.ticket {
+                let (borrowed, since) = (ticket.borrow_values(values.memory()), Instant::now());
+                kind = borrowed.await.map_err(|canceled| self.failing.status(canceled))?;
+                start += since.elapsed();
+            }
+            let loaded = match kind {
+                LoadKind::First => member.load_and_cache(values).await,
+                LoadKind::Repeated => member.loads.load_again(values).await,
+            };
+            loaded.map_err(status)?;
+        };
+        member.loads.count_hits(values);
         if let Some((_, time)) = &self.report {
             time.0.fetch_add(start.elapsed().as_nanos() as u64, Relaxed);
         }
-        piece.map(Some).map_err(|removed| self.failing.status(removed))
+        piece.map_err(|removed| self.failing.status(removed))
     }
 
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Status>> + Send {

@@ -27,6 +27,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::encode::Encoder;
+use crate::responses::FrameLimit;
 
 /// The approximate size of a JSON chunk.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -40,6 +41,8 @@ struct JsonBody {
     deadline: Option<Pin<Box<Sleep>>>,
     /// The first chunk, which was read before the response headers were sent.
     first: Option<Bytes>,
+    /// Set once a response has shown to be large.
+    frames: Option<FrameLimit>,
     has_begun: bool,
     has_ended: bool,
 }
@@ -64,6 +67,7 @@ pub async fn transcode(
         is_stream,
         deadline,
         first: None,
+        frames: None,
         has_begun: false,
         has_ended: false,
     };
@@ -140,12 +144,23 @@ impl HttpBody for JsonBody {
         if let Some(first) = self.first.take() {
             return Poll::Ready(Some(Ok(Frame::data(first))));
         }
+        let permit = match &mut self.frames {
+            Some(frames) => Some(ready!(frames.poll_permit(context))),
+            None => None,
+        };
         loop {
             let mut text = Vec::new();
             self.encoder.write(CHUNK_BYTES, &mut text);
             if !text.is_empty() {
                 self.has_begun = true;
-                return Poll::Ready(Some(Ok(Frame::data(text.into()))));
+                if text.len() >= CHUNK_BYTES {
+                    self.frames.get_or_insert_with(|| FrameLimit::new(1));
+                }
+                let data = match permit {
+                    Some(permit) => permit.attach(text.into()),
+                    None => text.into(),
+                };
+                return Poll::Ready(Some(Ok(Frame::data(data))));
             }
             if self.has_ended {
                 return Poll::Ready(None);

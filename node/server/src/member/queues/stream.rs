@@ -190,7 +190,7 @@ impl WatchBody {
     fn load(&self, messages: Vec<Message>) -> BoxStream<'static, Result<Bytes, Status>> {
         let (member, ticket) = (Arc::clone(&self.member), self.ticket());
         let pieces = async move {
-            if let Some(ticket) = ticket {
+            if let Some(ticket) = &ticket {
                 let acquired =
                     ticket.acquire(messages.iter().map(Message::lazy_memory).sum()).await;
                 acquired.map_err(|canceled| FailureMode::Retryable.status(canceled))?;
@@ -199,7 +199,10 @@ impl WatchBody {
             for message in messages {
                 all.append(framed(message.to_lazy()).expect("the hub limits its length"));
             }
-            Ok::<_, Status>(Pieces::new(member, all, FailureMode::Retryable).into_stream())
+            if let Some(ticket) = &ticket {
+                ticket.start_stream(all.held_memory());
+            }
+            Ok::<_, Status>(Pieces::new(member, all, ticket, FailureMode::Retryable).into_stream())
         };
         pieces.try_flatten_stream().boxed()
     }
