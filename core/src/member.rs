@@ -28,6 +28,7 @@ mod admission;
 mod batching;
 mod config;
 mod disks;
+mod divergence;
 mod forwards;
 mod inbox;
 mod interface;
@@ -61,6 +62,8 @@ pub use config::Config;
 pub(crate) use config::request_timeout;
 use disks::DiskMonitor;
 pub use disks::{DiskOutput, DiskReport, Hang, RESUME_BYTES, SpaceState};
+#[doc(hidden)]
+pub use divergence::Contradiction;
 pub(crate) use inbox::load;
 pub use inbox::{Dropped, INBOX_BYTES, Inbox};
 pub use interface::{Input, Output};
@@ -307,8 +310,12 @@ impl Member {
         self.check_cluster_version();
     }
 
+    fn listens_to(&self, envelope: &Envelope) -> bool {
+        self.raft.is_for_us(envelope) && !self.membership.has_removed(envelope.from)
+    }
+
     fn on_receive(&mut self, envelope: Envelope) {
-        if !self.raft.is_for_us(&envelope) || self.membership.has_removed(envelope.from) {
+        if !self.listens_to(&envelope) {
             return;
         }
         self.raft.report_alive(envelope.from);

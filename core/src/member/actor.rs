@@ -13,6 +13,7 @@
 
 use alloc::vec::Vec;
 
+use super::divergence::{Contradiction, DivergenceCheck};
 use super::{DiskMonitor, DiskOutput, DiskReport, Input, Member, Output};
 use crate::link::bulk::ChannelStatus;
 use crate::quorum::Configuration;
@@ -29,6 +30,7 @@ use crate::wal::Write;
 pub struct Consensus {
     member: Member,
     outputs: Vec<Output>,
+    check: Option<DivergenceCheck>,
 }
 
 /// The outputs of one drain of the consensus actor.
@@ -52,7 +54,30 @@ impl Consensus {
     /// Wraps a member.
     #[must_use]
     pub fn new(member: Member) -> Self {
-        Self { member, outputs: Vec::new() }
+        Self { member, outputs: Vec::new(), check: None }
+    }
+
+    /// Withholds messages that contradict this member's log from Raft, which could panic. The
+    /// driver must then check [`Self::divergence`] after each drain.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_divergence_check(self) -> Self {
+        let check = DivergenceCheck::new(self.member.raft_node(), self.member.boot);
+        Self { check: Some(check), ..self }
+    }
+
+    /// Returns why this member's log cannot follow the leader's. The driver must discard the round,
+    /// [record](crate::startup::Admission::on_divergence) that, and exit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn divergence(&self) -> Option<Contradiction> {
+        self.check.as_ref()?.divergence
+    }
+
+    /// Returns a new sign that a peer's log contradicts this member's, for a warning.
+    #[doc(hidden)]
+    pub fn take_contradiction(&mut self) -> Option<Contradiction> {
+        self.check.as_mut()?.warning.take()
     }
 
     /// Consumes all inputs, in order, and returns their outputs together.
@@ -60,6 +85,12 @@ impl Consensus {
         for input in inputs {
             if matches!(input, Input::Kept { .. }) {
                 self.member.disks.on_chunk_written();
+            }
+            if let (Input::Receive(envelope), Some(check)) = (&input, &mut self.check)
+                && self.member.listens_to(envelope)
+                && !check.admits(self.member.raft_node(), envelope)
+            {
+                continue;
             }
             self.member.handle(input);
         }

@@ -184,7 +184,7 @@ impl Admission {
             let by = newcomer.answers().find(rejects).map_or(self.identity.member, |(by, _)| by);
             match newcomer.verdict() {
                 Some(Verdict::Join) => self.admit(),
-                Some(Verdict::Refuse(reason)) => self.reject(Rejection { by, reason }),
+                Some(Verdict::Refuse(reason)) => self.reject(Rejection::new(by, reason)),
                 None => {}
             }
         }
@@ -283,7 +283,7 @@ impl Admission {
             Err(self.misaddressed(&ours, theirs))
         };
         if let Err(HandshakeError::Stale(reason)) = outcome {
-            self.reject(Rejection { by: peer, reason });
+            self.reject(Rejection::new(peer, reason));
         }
         outcome?;
         self.objectors = None;
@@ -293,7 +293,13 @@ impl Admission {
     /// Handles a rejection by a peer on an older release. It sends no evidence, so the member exits
     /// without recording the rejection.
     pub fn on_refusal(&mut self, by: NodeId, reason: Refusal) {
-        self.state = AdmissionState::Rejected(Rejection { by, reason });
+        self.state = AdmissionState::Rejected(Rejection::new(by, reason));
+    }
+
+    /// Rejects this directory, because its Raft log contradicts that of `leader`.
+    #[doc(hidden)]
+    pub fn on_divergence(&mut self, leader: NodeId) {
+        self.reject(Rejection { has_diverged: true, ..Rejection::new(leader, Refusal::Copy) });
     }
 
     fn screen(&self, from: &Introduction, processes: &mut PeerProcesses) -> Result<(), Deferral> {

@@ -5,11 +5,11 @@
 //!   own 5f3a.. 7 91c0.. joined             directory, number and token of the start
 //!   earlier 4d02.. 77b1..                  tokens of the starts before, the newest first
 //!   member 8e9e.. 77b1.. 3 4d02.. founder joined
-//!   rejected 8e9e.. copy                   by which peer and why, if this directory is stale
+//!   rejected 8e9e.. copy diverged          by which peer and why, if this directory is stale
 //!   checksum 1b2c3d4e
 //! ```
 //! It is replaced atomically, by syncing and renaming a temporary file. Lines that begin with an
-//! unknown word come from a later release, and are ignored.
+//! unknown word come from a later release, and are ignored. So are unknown words at a line's end.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -29,6 +29,7 @@ pub const FILE: &str = "identity";
 const TEMP_FILE: &str = "identity.draft";
 const HEADER: &str = "quorate identity 1";
 const JOINED: &str = "joined";
+const DIVERGED: &str = "diverged";
 const INITIAL_MEMBER: &str = "founder";
 
 /// The reason why an existing identity file cannot be read.
@@ -71,8 +72,9 @@ impl Roster {
                 (format_flag(known.founder, INITIAL_MEMBER), format_flag(known.joined, JOINED));
             let _ = write!(text, "\nmember {id} {}{founder}{joined}", format_start(known.start));
         }
-        if let Some(Rejection { by, reason }) = self.rejection {
-            let _ = write!(text, "\nrejected {by} {}", reason.name());
+        if let Some(Rejection { by, reason, has_diverged }) = self.rejection {
+            let diverged = format_flag(has_diverged, DIVERGED);
+            let _ = write!(text, "\nrejected {by} {}{diverged}", reason.name());
         }
         let checksum = crc32c::crc32c(text.as_bytes());
         text + &format!("\nchecksum {checksum:x}\n")
@@ -117,7 +119,9 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
             }
             "rejected" => {
                 let by = NodeId(parse_hex(words.next()?)?);
-                rejection = Some(Rejection { by, reason: Refusal::from_name(words.next()?)? });
+                let reason = Refusal::from_name(words.next()?)?;
+                let has_diverged = words.any(|word| word == DIVERGED);
+                rejection = Some(Rejection { by, reason, has_diverged });
             }
             _ => {}
         }

@@ -44,7 +44,7 @@ pub(super) fn recorded(store: &Store, wal: &Recovered) -> Result<Vec<Member>, St
         return Ok(known);
     }
     if store.has_removed(own) {
-        return Err(StartError::rejected(own, Rejection { by: own, reason: Refusal::Removed }));
+        return Err(StartError::rejected(own, Rejection::new(own, Refusal::Removed)));
     }
     let mut members = last_list(store.clone(), &wal.entries, own);
     if find(&known, own).is_some() {
@@ -113,7 +113,7 @@ pub(super) fn check(
     members: &[Member],
     own: NodeId,
     root: &str,
-    is_advertised: impl Fn(&Member) -> bool,
+    advertised: impl Fn(&[Member]) -> Vec<NodeId>,
 ) -> Result<(), StartError> {
     let Some(listed) = find(members, own) else {
         let cause = format!("{root} belongs to member {own}, which is not in its own member list");
@@ -123,9 +123,10 @@ pub(super) fn check(
                       that has served clients";
         return Err(StartError::wrong_member(cause, remedy));
     };
-    let Some(other) = members.iter().find(|it| it.id != own.0 && is_advertised(it)) else {
-        return Ok(());
-    };
+    // Several members match if a stopped peer's name still resolves to our address.
+    let matching = advertised(members);
+    let other = matching.first().and_then(|id| find(members, *id));
+    let Some(other) = other.filter(|_| !matching.contains(&own)) else { return Ok(()) };
     let cause = format!(
         "data directory {root} belongs to member {own} ({}, peer URLs {}), but \
          --initial-advertise-peer-urls {} belongs to member {} ({})",

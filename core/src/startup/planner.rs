@@ -165,13 +165,25 @@ impl Planner {
         dir: &mut impl Directory,
         is_advertised: impl Fn(&Member) -> bool,
     ) -> Result<Step, StartError> {
+        self.step_matching(dir, |members| {
+            members.iter().filter(|it| is_advertised(it)).map(|it| NodeId(it.id)).collect()
+        })
+    }
+
+    /// Like [`Self::step`]. `advertised` returns the members of a list that match those URLs best.
+    #[doc(hidden)]
+    pub fn step_matching(
+        &mut self,
+        dir: &mut impl Directory,
+        advertised: impl Fn(&[Member]) -> Vec<NodeId>,
+    ) -> Result<Step, StartError> {
         while self.ops.is_empty() {
             let (phase, step) = match mem::replace(&mut self.phase, Phase::RemovePartialSnapshots) {
                 Phase::RemovePartialSnapshots => self.remove_partial_snapshots(dir)?,
                 Phase::ReadWal => self.read_wal(dir)?,
-                Phase::ReadKeyspace(state) => self.read_keyspace(dir, state, &is_advertised)?,
+                Phase::ReadKeyspace(state) => self.read_keyspace(dir, state, &advertised)?,
                 Phase::ReplaceBackend(state, error) => self.replace_backend(state, error)?,
-                Phase::CheckMembers(state) => self.check_members(dir, state, &is_advertised)?,
+                Phase::CheckMembers(state) => self.check_members(dir, state, &advertised)?,
                 Phase::Force(state) => self.force(dir, state)?,
                 Phase::RereadWal(mut state) => {
                     state.wal = self.reread_wal(dir)?;
@@ -271,13 +283,13 @@ impl Planner {
         &mut self,
         dir: &mut impl Directory,
         mut state: Box<Started>,
-        is_advertised: impl Fn(&Member) -> bool,
+        advertised: impl Fn(&[Member]) -> Vec<NodeId>,
     ) -> Transition {
         // Where the WAL suffices, another member's directory is rejected before any repair.
         let own = state.wal.identity.member;
         let initial = members::unchanged(&state.wal);
         if let Some(initial) = initial.filter(|initial| members::find(initial, own).is_some()) {
-            members::check(&initial, own, &dir.root(), is_advertised)?;
+            members::check(&initial, own, &dir.root(), advertised)?;
         }
         match Keyspace::read(dir, &state.wal) {
             Ok(keyspace) => (state.store, self.resumed) = (keyspace.store, keyspace.resumed),
@@ -324,7 +336,7 @@ impl Planner {
         &mut self,
         dir: &impl Directory,
         mut state: Box<Started>,
-        is_advertised: impl Fn(&Member) -> bool,
+        advertised: impl Fn(&[Member]) -> Vec<NodeId>,
     ) -> Transition {
         let identity = state.wal.identity;
         let is_empty = state.wal.entries.is_empty() && state.wal.base.index == Index(0);
@@ -342,7 +354,7 @@ impl Planner {
             };
             (state.members, state.voters) = (cluster.members, Some(cluster.voters));
         }
-        members::check(&state.members, identity.member, &dir.root(), is_advertised)?;
+        members::check(&state.members, identity.member, &dir.root(), advertised)?;
         let admitted = state.store.version().admit(self.options.release);
         admitted.map_err(|error| ErrorKind::Version(error).because(error.to_string()))?;
         // Nothing after this point rejects the startup, so it may now change data.

@@ -75,7 +75,7 @@ impl StartError {
     }
 
     pub(super) fn rejected(member: NodeId, rejection: Rejection) -> Self {
-        let Rejection { by, reason } = rejection;
+        let Rejection { by, reason, .. } = rejection;
         let cause = format!("member {by} rejected member {member}: {}", reason.name());
         ErrorKind::Rejected(member, rejection).because(cause)
     }

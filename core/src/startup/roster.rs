@@ -39,6 +39,8 @@ pub struct Rejection {
     pub by: NodeId,
     /// What the evidence shows.
     pub reason: Refusal,
+    /// Whether the evidence is a Raft log that contradicts this member's.
+    pub(super) has_diverged: bool,
 }
 
 /// The record of a peer's data directory.
@@ -100,6 +102,20 @@ pub enum Refusal {
 /// A directory that has joined has no WAL, so its votes and acknowledged entries are lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogLost;
+
+impl Rejection {
+    pub(super) fn new(by: NodeId, reason: Refusal) -> Self {
+        Self { by, reason, has_diverged: false }
+    }
+
+    /// Whether the directory's Raft log contradicts the leader's, so that it may have writes that no
+    /// other member has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_diverged(&self) -> bool {
+        self.has_diverged
+    }
+}
 
 impl Roster {
     /// Creates the roster of a new directory.

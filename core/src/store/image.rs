@@ -40,6 +40,7 @@ pub struct Image {
     command_bytes: usize,
     /// The row count at which the next batch is full.
     full_rows: usize,
+    full_bytes: usize,
     /// The position of the last batch.
     last: Option<Position>,
 }
@@ -63,7 +64,15 @@ impl Image {
     /// Creates an empty buffer.
     #[must_use]
     pub fn new(_: Option<Bug>) -> Self {
-        Self { rows: Vec::new(), bytes: 0, command_bytes: 0, full_rows: MIN_BATCH_ROWS, last: None }
+        Self::of_size(FULL_BYTES)
+    }
+
+    /// Creates an empty buffer whose batches are full at `full_bytes`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_size(full_bytes: usize) -> Self {
+        let full_rows = MIN_BATCH_ROWS;
+        Self { rows: Vec::new(), bytes: 0, command_bytes: 0, full_rows, full_bytes, last: None }
     }
 
     /// Returns the number of rows in a full batch, for a store with `total` rows.
@@ -100,11 +109,11 @@ impl Image {
     /// Whether a batch must be taken now.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.is_large() || self.command_bytes >= FULL_BYTES
+        self.is_large() || self.command_bytes >= self.full_bytes
     }
 
     fn is_large(&self) -> bool {
-        self.bytes >= FULL_BYTES || self.rows.len() >= self.full_rows
+        self.bytes >= self.full_bytes || self.rows.len() >= self.full_rows
     }
 
     /// Takes all buffered rows as one batch. All rows of `store` must have been pushed.

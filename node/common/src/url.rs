@@ -3,10 +3,10 @@
 //! Parsing tolerates surrounding spaces, a trailing slash and an uppercase scheme. Errors suggest a
 //! correction. Credentials before the host are preserved, but not used.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::{fmt, thread};
 
 pub use crate::compat::url::*;
 
@@ -188,6 +188,12 @@ impl Url {
         }
     }
 
+    /// Whether [`Self::resolve`] may have to query DNS.
+    #[doc(hidden)]
+    pub fn has_host_name(&self) -> bool {
+        !self.is_file() && self.host.parse::<IpAddr>().is_err()
+    }
+
     /// Resolves the host to a sorted list of addresses, which is empty if the lookup fails.
     pub fn resolve(&self) -> Vec<SocketAddr> {
         if self.is_file() {
@@ -244,22 +250,50 @@ pub fn without_password(error: &str, value: &str) -> String {
 
 /// Returns whether two URL lists are equal, either literally or after DNS resolution (BO-2).
 pub fn urls_are_equivalent(a: &[Url], b: &[Url]) -> bool {
+    if is_same_text(a, b) || a.len() != b.len() {
+        return a.len() == b.len();
+    }
+    let urls = [a, b].concat();
+    let mut resolved = urls.iter().zip(resolve_all(&urls));
+    let [left, right] = [(); 2].map(|()| {
+        let mut found: Vec<(Scheme, SocketAddr)> = Vec::new();
+        for (url, addresses) in resolved.by_ref().take(a.len()) {
+            found.extend(addresses.into_iter().map(|address| (url.scheme, address)));
+        }
+        found.sort_unstable();
+        found
+    });
+    !left.is_empty() && left == right
+}
+
+/// Returns whether two lists have the same URLs as they were written, in any order.
+#[doc(hidden)]
+pub fn is_same_text(a: &[Url], b: &[Url]) -> bool {
     let sorted = |urls: &[Url]| {
         let mut texts: Vec<String> = urls.iter().map(Url::to_string).collect();
         texts.sort_unstable();
         texts
     };
-    let resolved = |urls: &[Url]| {
-        let addresses = |url: &Url| {
-            let scheme = url.scheme;
-            url.resolve().into_iter().map(move |address| (scheme, address)).collect::<Vec<_>>()
-        };
-        let mut found: Vec<(Scheme, SocketAddr)> = urls.iter().flat_map(addresses).collect();
-        found.sort_unstable();
-        found
-    };
-    let (left, right) = (sorted(a), sorted(b));
-    left == right || (a.len() == b.len() && !resolved(a).is_empty() && resolved(a) == resolved(b))
+    sorted(a) == sorted(b)
+}
+
+/// Runs [`Url::resolve`] for all URLs concurrently.
+#[doc(hidden)]
+pub fn resolve_all(urls: &[Url]) -> Vec<Vec<SocketAddr>> {
+    const MAX_THREADS: usize = 64;
+    let mut resolved = Vec::new();
+    for urls in urls.chunks(MAX_THREADS) {
+        thread::scope(|scope| {
+            let spawn = |url| thread::Builder::new().spawn_scoped(scope, move || Url::resolve(url));
+            let lookups: Vec<_> = urls.iter().map(spawn).collect();
+            for (url, lookup) in urls.iter().zip(lookups) {
+                // Without a thread, the lookup is only slower.
+                let found = lookup.ok().and_then(|thread| thread.join().ok());
+                resolved.push(found.unwrap_or_else(|| url.resolve()));
+            }
+        });
+    }
+    resolved
 }
 
 impl fmt::Display for Url {

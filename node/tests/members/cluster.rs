@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::common::cluster::{assert_equal, leader, put_with_retry, started, wait_leaderless};
+use crate::common::cluster::{
+    assert_equal, leader, put_with_retry, start_all, started, wait_leaderless,
+};
 use crate::common::lease::{KeepAlive, grant, lease_time_to_live, list};
 use crate::common::watch::{Stream, prefix};
 use crate::common::writers::Writers;
@@ -130,7 +132,8 @@ async fn requests_wait_until_the_member_is_ready() {
     let read = tokio::spawn(async move { reader.get("a").await });
     let watch = tokio::spawn(async move { Stream::open_with(&url, true).await });
     let begin = Instant::now();
-    assert_eq!(client.status().await.unwrap().errors, ["etcdserver: no leader"]);
+    let starting = "this member is starting, and has not caught up yet";
+    assert_eq!(client.status().await.unwrap().errors, ["etcdserver: no leader", starting]);
     assert_eq!(members[0].get("/livez").0, 200, "it lives");
     assert_eq!((members[0].get("/readyz").0, members[0].get("/health").0), (503, 503));
     assert!(
@@ -180,4 +183,40 @@ async fn reported_applied_index_never_exceeds_commit_index() {
         indices.insert(committed);
     }
     writer.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_of_a_starting_member_says_so_and_has_a_size() {
+    let mut members = Server::cluster(2);
+    let is_starting = |status: &str| status.contains("this member is starting");
+    let status = |member: &Server| {
+        wait("the client port", || member.try_get("/livez").ok());
+        let (_, status) = member.post("/v3/maintenance/status", "{}");
+        // JSON omits a field that is 0.
+        assert!(status.contains("\"dbSize\"") && status.contains("\"dbSizeInUse\""), "{status}");
+        status
+    };
+    // The first round is a bootstrap, and the second a restart.
+    for _ in 0..2 {
+        members[0].start();
+        assert!(is_starting(&status(&members[0])));
+        members[1].run();
+        members[0].wait_ready();
+        assert!(!is_starting(&status(&members[0])));
+        members.iter_mut().for_each(Server::kill);
+    }
+}
+
+/// Two names have the same address, as when the record of a stopped peer is stale.
+#[test]
+fn a_member_restarts_although_a_peers_name_resolves_to_its_address() {
+    let [first, other] = [Server::single(), Server::single().with_instead("--name=m2")];
+    let own = first.peer_url.replace("127.0.0.1", "localhost");
+    let stale = own.replace("localhost", "LOCALHOST");
+    let list = format!("--initial-cluster=m0={own},m1={stale},m2={}", other.peer_url);
+    let first = first.with_instead(&format!("--initial-advertise-peer-urls={own}"));
+    let mut members = [first, other].map(|member| member.with_instead(&list));
+    start_all(&mut members);
+    members[0].kill();
+    members[0].run();
 }

@@ -86,6 +86,18 @@ fn a_configuration_file_of_etcd_starts_a_member() {
 }
 
 #[test]
+fn a_config_file_may_omit_the_advertised_client_urls() {
+    let server = Server::single();
+    let (data, client, peer) = (server.data.display(), &server.client_url, &server.peer_url);
+    let path = server.data.with_file_name("etcd.conf.yml");
+    let text = format!("data-dir: {data}\nlisten-client-urls: {client}\nlisten-peer-urls: {peer}");
+    fs::write(&path, text).unwrap();
+    let mut server = server.with(&format!("--config-file={}", path.display()));
+    server.run();
+    assert!(server.log().contains("this member advertises http://localhost:2379"));
+}
+
+#[test]
 fn config_file_ignores_conflicting_flags_and_variables() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("etcd.yml");

@@ -306,3 +306,40 @@ async fn an_unfinished_restore_is_repeated() {
     member.run();
     assert_recovered(&[member]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_ahead_of_restored_peers_exits_and_its_writes_can_be_saved() {
+    let mut members = with_key(started(&[])).await;
+    let copies = [0, 1].map(|at| {
+        let copy = members[at].data.with_extension("copy");
+        members[at].signal("STOP");
+        copy_all(&members[at].data, &copy);
+        members[at].signal("CONT");
+        copy
+    });
+    let (id, client) = (id_of(&members[2]).await, members[2].client().await);
+    for n in 0..20 {
+        put_with_retry(&client, &format!("order/{n}"), "paid").await;
+    }
+    let mut ahead = members.pop().unwrap();
+    members.iter_mut().for_each(Server::kill);
+    ahead.stop("TERM");
+    members.iter().zip(copies).for_each(|(member, copy)| put_back(&copy, &member.data));
+    start_all(&mut members);
+    // The second start finds the verdict in the identity file.
+    let error = [(); 2].map(|()| error_of(&ahead, "contradicts that of the leader"))[1].clone();
+    put_with_retry(&members[0].client().await, "has", "a quorum").await;
+
+    let (_, advice) = error.split_once("First save").unwrap();
+    let (code, text) = shell(&ahead, advice.split('`').nth(1).unwrap());
+    assert_eq!(code, Some(0), "{text}");
+    let mut restored = Server::single();
+    crate::restore::restore(&restored, &ahead.data.with_file_name("FILE"), &[]);
+    restored.run();
+    assert_eq!(restored.client().await.get("order/19").await.unwrap().as_deref(), Some("paid"));
+
+    assert!(printed(&error, "member remove").ends_with(&id));
+    ctl(&members, printed(&error, "member remove"));
+    add_again(&mut members, ahead, add_command(&error));
+    assert_recovered(&members).await;
+}

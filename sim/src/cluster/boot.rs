@@ -188,7 +188,7 @@ fn assemble(
         cluster.report(hooks.checker.on_read_index_request(cluster, member, *id));
     }
     let inbox = Inputs::new(first, cluster.plan.settings.batching_threshold);
-    let consensus = Consensus::new(consensus);
+    let consensus = Consensus::new(consensus).with_divergence_check();
     Ok(Running {
         view: consensus.view(),
         consensus,

@@ -25,6 +25,7 @@ use crate::base::counters::Counter;
 use crate::base::fate::fold;
 use crate::base::ids::index_of;
 use crate::base::time::Micros;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::Turn;
 use crate::env::network::{MessageId, Outgoing, encoded};
 use crate::plan::types::{Actor, Moment};
@@ -117,6 +118,10 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let round = running.consensus.drain(inputs.drain(..));
+    // These plans restore only copies that the handshake rejects.
+    if let Some(found) = running.consensus.divergence().or(running.consensus.take_contradiction()) {
+        return Violation::of(Invariant::Assertion, format!("at {}: {found}", Name(member)));
+    }
     running.inbox.reuse(inputs);
     running.view = running.consensus.view();
     let turn = Turn { before, after: running.view };

@@ -98,6 +98,8 @@ pub struct Storage {
     pub rows: Keyspace,
     /// Set whenever a row is written, to show that a large batch is making progress.
     pub progress: Arc<AtomicBool>,
+    /// The size above which the memtable is flushed.
+    pub memtable_bytes: u64,
     /// The newest journal that contains a clear. No table may bypass the journal while it exists.
     journal_with_clear: Option<PathBuf>,
 }
@@ -112,6 +114,7 @@ impl Storage {
             database,
             rows,
             progress: Arc::default(),
+            memtable_bytes: MEMTABLE_BYTES,
             journal_with_clear: None,
         })
     }
@@ -199,7 +202,7 @@ impl Storage {
             }
         }
         rows.commit()?;
-        if self.rows.tree.active_memtable().size() > MEMTABLE_BYTES {
+        if self.rows.tree.active_memtable().size() > self.memtable_bytes {
             self.flush()?; // Leaving the rotation to fjall's worker can deadlock it.
         }
         Ok(())

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Http2;
+use quorate_common::platform::cgroup;
 use quorate_common::url::Url;
 use quorate_core::request::{LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::types::Ticks;
 
 use super::features::Features;
 use super::flags::UsageError;
-use super::{Config, ConfigNotice, Flags};
+use super::{Config, ConfigNotice, DEFAULT_CLIENT_URL, Flags};
 
 /// A larger `--max-request-bytes` causes a warning, as in etcd.
 const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
@@ -69,7 +70,7 @@ pub fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Config, Usa
         member_changes: flags.membership.check()?,
         force_new_cluster: flags.membership.force_new_cluster,
         migrate_from_etcd: flags.membership.migrate_from_etcd,
-        space: flags.space.check(features, &mut notices)?,
+        space: flags.space.check(features, cgroup::memory_limit(), &mut notices)?,
         compared: flags.comparisons.check(features)?,
         remarks: notices,
         advertise_client: flags.advertise_client_urls,
@@ -132,14 +133,28 @@ fn default_workers() -> usize {
     thread::available_parallelism().map_or(2, usize::from).max(2)
 }
 
-/// Rejects invalid combinations of explicitly set flags.
-pub fn check_explicit_flags(is_given: impl Fn(&str) -> bool) -> Result<(), UsageError> {
-    if is_given("listen_client_urls") && !is_given("advertise_client_urls") {
+/// Checks that a member with its own client URLs advertises them. As in etcd, a file need not.
+pub fn check_advertised_urls(
+    is_given: impl Fn(&str) -> bool,
+    is_from_file: bool,
+) -> Result<Option<ConfigNotice>, UsageError> {
+    if !is_given("listen_client_urls") || is_given("advertise_client_urls") {
+        return Ok(None);
+    }
+    if !is_from_file {
         return Err(UsageError::new(
-            "--advertise-client-urls is required when --listen-client-urls is set \
-                    explicitly",
+            "--advertise-client-urls is required when --listen-client-urls is set explicitly",
         ));
     }
+    let text = format!(
+        "the configuration file sets listen-client-urls but not advertise-client-urls, so this \
+         member advertises {DEFAULT_CLIENT_URL}"
+    );
+    Ok(Some(ConfigNotice { is_warning: true, text }))
+}
+
+/// Rejects invalid combinations of explicitly set flags.
+pub fn check_explicit_flags(is_given: impl Fn(&str) -> bool) -> Result<(), UsageError> {
     for name in [
         "snapshot-catchup-entries",
         "watch-progress-notify-interval",

@@ -8,6 +8,7 @@
 //! As in etcd, a file overrides all other flags and variables. Unknown keys are logged and ignored.
 //! Byte order marks, UTF-16, CRLF line endings and tab indentation are accepted.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -48,6 +49,9 @@ const SECTIONS: [Section; 7] = [
     ("discovery-config.client.auth", "discovery-", &[("username", "discovery-user")]),
 ];
 
+/// The only flag whose value may be a mapping: from names to URLs.
+const INITIAL_CLUSTER: &str = "initial-cluster";
+
 /// A key with its value and location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Entry {
@@ -63,17 +67,32 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Config
     let shown = path.display();
     let bytes = text_file::read(path)?;
     let entries = parse(&normalize_text(&bytes)).map_err(|error| format!("{shown}: {error}"))?;
-    let (mut args, mut notices) = (Vec::new(), Vec::new());
+    let (mut args, mut notices, mut mappings) = (Vec::new(), Vec::new(), BTreeSet::new());
+    // Ignore `version`, where tools record the version of their own format.
+    let find_flag = |name: &str| {
+        command.get_arguments().find(|flag| flag.get_long() == Some(name) && name != "version")
+    };
     for entry in entries {
+        if let Some(key) =
+            entry.section.as_ref().filter(|it| find_flag(&it.to_lowercase()).is_some())
+        {
+            if mappings.insert(key.clone()) {
+                let text = format!(
+                    "{shown}, line {}: {key} is ignored, because it is a mapping; it must have a \
+                     single value or a list",
+                    entry.line
+                );
+                notices.push(ConfigNotice { is_warning: true, text });
+            }
+            continue;
+        }
         let name = entry.flag().to_lowercase();
         if entry.value.as_ref().is_some_and(String::is_empty)
             && is_section(&entry.path().to_lowercase())
         {
             continue; // The section's keys are all commented out.
         }
-        // Ignore `version`, where tools record the version of their own format.
-        let has_name = |flag: &&Arg| flag.get_long() == Some(&*name) && name != "version";
-        let Some(flag) = command.get_arguments().find(has_name) else {
+        let Some(flag) = find_flag(&name) else {
             let names: Vec<&str> = command
                 .get_arguments()
                 .filter_map(Arg::get_long)
@@ -198,6 +217,9 @@ fn add_keys(
                 ));
             }
             Node::List(items) => entry.value = join_list(&entry, items)?,
+            Node::Map(members) if path.eq_ignore_ascii_case(INITIAL_CLUSTER) => {
+                entry.value = Some(join_members(members)?);
+            }
             Node::Map(keys) if section.is_none() || is_section(&path) => {
                 add_keys(keys, Some(&path), entries)?;
                 continue;
@@ -211,6 +233,27 @@ fn add_keys(
         entries.push(entry);
     }
     Ok(())
+}
+
+/// Converts a mapping from names to one URL or a list of them into `name=url,..`.
+fn join_members(members: Vec<(String, usize, Node)>) -> Result<String, String> {
+    let mut pairs = Vec::new();
+    for (name, line, node) in members {
+        let invalid =
+            || format!("line {line}: {INITIAL_CLUSTER} must map each name to its peer URLs");
+        let items = if let Node::List(items) = node { items } else { vec![node] };
+        if items.is_empty() {
+            return Err(invalid());
+        }
+        for item in items {
+            let Node::Text(urls) = item else { return Err(invalid()) };
+            if urls.is_empty() {
+                return Err(invalid());
+            }
+            pairs.extend(urls.split(',').map(|url| format!("{name}={}", url.trim())));
+        }
+    }
+    Ok(pairs.join(","))
 }
 
 /// Joins a list with commas. Returns `None` if an item is not a scalar.
@@ -335,6 +378,30 @@ mod tests {
         let doubled = (1..40).map(|n| format!("k{n}: &a{n} [*a{0}, *a{0}]\n", n - 1));
         let doubled = format!("k0: &a0 x\n{}", doubled.collect::<String>());
         assert!(words(&doubled).unwrap_err().contains("too large"));
+    }
+
+    #[test]
+    fn initial_cluster_may_be_a_mapping_and_other_known_keys_get_a_warning() {
+        for text in [
+            "initial-cluster:\n  a: u\n  b: [v, w]",
+            "initial-cluster: {a: u, b: 'v, w'}",
+            "Initial-Cluster:\n  a: u\n  b:\n  - v\n  - w",
+        ] {
+            assert_eq!(
+                words(text),
+                Ok((vec!["--initial-cluster=a=u,b=v,b=w".into()], 0)),
+                "{text}"
+            );
+        }
+        for text in ["a:", "a: []", "a: {url: u}"].map(|it| format!("initial-cluster:\n  {it}")) {
+            let error = words(&text).unwrap_err();
+            assert!(error.contains("line 2: initial-cluster must map each name"), "{error}");
+        }
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "listen-peer-urls:\n  a: secret\n  b: {c: d}").unwrap();
+        let (args, notices) = read(file.path(), &super::super::command()).unwrap();
+        assert_eq!((args.len(), notices.len()), (0, 1));
+        assert!(notices[0].text.contains("listen-peer-urls is ignored, because it is a mapping"));
     }
 
     #[test]

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_common::url::{Url, urls_are_equivalent};
+use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
 use super::ids::{cluster_id, member_id};
 use super::url_strings;
+use crate::startup::own_urls::OwnUrls;
 
 /// The bootstrap settings.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +28,11 @@ impl InitialCluster<'_> {
     /// Checks that this member is listed with exactly its own URLs (BO-2). This matters only at
     /// bootstrap, because an existing member reads its membership from disk.
     pub fn check(&self) -> Result<(), String> {
+        self.check_with(&OwnUrls::new(self.urls, &|| None))
+    }
+
+    /// Like [`Self::check`], but reuses the lookups of `own`.
+    pub(crate) fn check_with(&self, own: &OwnUrls<'_>) -> Result<(), String> {
         let Some(listed) = self.all.get(self.name) else {
             return Err(format!(
                 "couldn't find local name \"{}\" in the initial cluster configuration; \
@@ -35,7 +41,7 @@ impl InitialCluster<'_> {
                 self.all.keys().cloned().collect::<Vec<_>>().join(", ")
             ));
         };
-        if urls_are_equivalent(listed, self.urls) {
+        if !own.matching(std::slice::from_ref(listed)).is_empty() {
             return Ok(());
         }
         Err(format!(

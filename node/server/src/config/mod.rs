@@ -391,8 +391,9 @@ pub fn read_with(
         let config = proxy::check(flags, &matches, notices).map_err(invalid)?;
         return Ok(Task::Proxy(Box::new(config)));
     }
-    check::check_explicit_flags(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
-        .map_err(invalid)?;
+    let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    notices.extend(check::check_advertised_urls(is_given, path.is_some()).map_err(invalid)?);
+    check::check_explicit_flags(is_given).map_err(invalid)?;
     notices.extend(unused::check(&matches).map_err(invalid)?);
     let task = if flags.membership.migrate_dry_run { Task::CheckMigration } else { Task::Serve };
     Ok(task(Box::new(check::check(flags, notices).map_err(invalid)?)))

@@ -14,6 +14,12 @@ use super::{ConfigNotice, parse_bool};
 
 /// A larger quota causes a warning, as in etcd.
 const RECOMMENDED_QUOTA: i64 = 8 << 30;
+const CACHE_BYTES: u64 = 128 << 20;
+/// The size of a backend batch and of a memtable. Several of each can be in memory.
+const WRITE_BUFFER_BYTES: u64 = 32 << 20;
+/// Below this memory limit, both shrink in proportion, but not to less than a megabyte.
+const FULL_MEMORY_BYTES: u64 = 1 << 30;
+const MIN_BYTES: u64 = 1 << 20;
 const HOUR: u64 = 3600;
 
 /// The flags about room and history.
@@ -24,9 +30,10 @@ pub struct SpaceFlags {
     /// negative value disables the quota
     #[arg(long, value_name = "BYTES", allow_negative_numbers = true)]
     quota_backend_bytes: Option<i64>,
-    /// Memory in bytes for cached values; other values are read from the backend
-    #[arg(long, default_value_t = 128 << 20, value_name = "BYTES")]
-    value_cache_bytes: u64,
+    /// Memory in bytes for cached values; other values are read from the backend [default:
+    /// 134217728, or an eighth of a cgroup's memory limit if that is less]
+    #[arg(long, value_name = "BYTES")]
+    value_cache_bytes: Option<u64>,
     /// Memory in bytes for large responses that clients have not read yet; further ones wait
     #[arg(long, default_value_t = 256 << 20, value_name = "BYTES")]
     response_memory_bytes: usize,
@@ -51,6 +58,8 @@ pub struct SpaceConfig {
     pub quota: Option<i64>,
     /// The capacity of the value cache.
     pub cache_bytes: u64,
+    /// The size at which a backend batch or a memtable is written.
+    pub write_buffer_bytes: u64,
     /// The memory that large responses share.
     pub response_bytes: usize,
     /// The history that auto-compaction retains, or `None` if it is disabled.
@@ -60,10 +69,11 @@ pub struct SpaceConfig {
 }
 
 impl SpaceFlags {
-    /// Validates the flags, and warns about a large quota.
+    /// Validates the flags, warns about a large quota, and fits the defaults to a cgroup's limit.
     pub fn check(
         self,
         features: Features,
+        memory_limit: Option<u64>,
         notices: &mut Vec<ConfigNotice>,
     ) -> Result<SpaceConfig, UsageError> {
         let quota = self.quota_backend_bytes;
@@ -90,8 +100,27 @@ impl SpaceFlags {
             Feature::StopGrpcServiceOnDefrag,
             self.experimental_stop_grpc_service_on_defrag,
         )?;
-        let (cache_bytes, response_bytes) = (self.value_cache_bytes, self.response_memory_bytes);
-        Ok(SpaceConfig { quota, cache_bytes, response_bytes, retention, stops_for_defragmentation })
+        let memory = memory_limit.filter(|limit| *limit < FULL_MEMORY_BYTES);
+        let fit = |bytes: u64| {
+            memory.map_or(bytes, |limit| (bytes * limit / FULL_MEMORY_BYTES).max(MIN_BYTES))
+        };
+        let cache_bytes = self.value_cache_bytes.unwrap_or_else(|| fit(CACHE_BYTES));
+        let write_buffer_bytes = fit(WRITE_BUFFER_BYTES);
+        if let Some(limit) = memory {
+            let text = format!(
+                "the cgroup limits memory to {limit} bytes: using a value cache of {cache_bytes} \
+                 bytes (--value-cache-bytes), and write buffers of {write_buffer_bytes} bytes"
+            );
+            notices.push(ConfigNotice { is_warning: false, text });
+        }
+        Ok(SpaceConfig {
+            quota,
+            cache_bytes,
+            write_buffer_bytes,
+            response_bytes: self.response_memory_bytes,
+            retention,
+            stops_for_defragmentation,
+        })
     }
 }
 
@@ -113,16 +142,37 @@ fn parse_period(text: &str) -> Option<Option<Retention>> {
 mod tests {
     use super::*;
 
-    fn read(mode: &str, retention: &str) -> Result<Option<Retention>, UsageError> {
-        let flags = SpaceFlags {
+    fn flags(mode: &str, retention: &str) -> SpaceFlags {
+        SpaceFlags {
             quota_backend_bytes: None,
-            value_cache_bytes: 0,
+            value_cache_bytes: None,
             response_memory_bytes: 0,
             auto_compaction_mode: mode.to_owned(),
             auto_compaction_retention: retention.to_owned(),
             experimental_stop_grpc_service_on_defrag: None,
-        };
-        flags.check(Features::default(), &mut Vec::new()).map(|space| space.retention)
+        }
+    }
+
+    fn read(mode: &str, retention: &str) -> Result<Option<Retention>, UsageError> {
+        let space = flags(mode, retention).check(Features::default(), None, &mut Vec::new());
+        space.map(|space| space.retention)
+    }
+
+    #[test]
+    fn defaults_shrink_under_a_memory_limit_and_a_flag_takes_precedence() {
+        for (limit, flag, expected) in [
+            (None, None, (128, 32, 0)),
+            (Some(1024), None, (128, 32, 0)),
+            (Some(128), None, (16, 4, 1)),
+            (Some(128), Some(100), (100, 4, 1)),
+            (Some(4), None, (1, 1, 1)),
+        ] {
+            let (bytes, mut notices) = (|mib: u64| mib << 20, Vec::new());
+            let flags = SpaceFlags { value_cache_bytes: flag.map(bytes), ..flags("periodic", "0") };
+            let space = flags.check(Features::default(), limit.map(bytes), &mut notices).unwrap();
+            let sizes = (space.cache_bytes >> 20, space.write_buffer_bytes >> 20, notices.len());
+            assert_eq!(sizes, expected, "{limit:?} {flag:?}");
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use quorate_core::startup::{
     Admission, AdmissionState, Introduction, PeerProcesses, Rejection, Started,
 };
 use quorate_core::store::Store;
-use quorate_core::types::Ticks;
+use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Identity;
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
@@ -114,6 +114,16 @@ impl DirectoryIdentity {
     pub fn exit(&self, rejection: Rejection) -> ! {
         let (admission, _) = &*self.lock();
         self.advice.exit(rejection, admission.is_disposable().then_some(&self.created))
+    }
+
+    /// Records that the Raft log contradicts that of `leader`, and stops the member.
+    pub fn exit_diverged(&self, leader: NodeId) -> ! {
+        let state = self.with(|admission| {
+            admission.on_divergence(leader);
+            admission.state()
+        });
+        let AdmissionState::Rejected(rejection) = state else { unreachable!("it was rejected") };
+        self.exit(rejection)
     }
 
     fn lock(&self) -> MutexGuard<'_, (Admission, Disk)> {

@@ -62,8 +62,13 @@ impl Advice {
 
     /// Explains how to salvage a corrupted directory.
     pub fn salvage(&self) -> String {
+        self.restore(&format!("--salvage {}", self.directories()))
+    }
+
+    /// Returns the flags that name this member's directories.
+    fn directories(&self) -> String {
         let wal = self.wal.as_ref().map(|wal| format!(" --wal-dir {wal}")).unwrap_or_default();
-        self.restore(&format!("--salvage --data-dir {}{wal}", self.root))
+        format!("--data-dir {}{wal}", self.root)
     }
 
     /// Explains how to recover from a backend that does not match the WAL.
@@ -96,6 +101,13 @@ impl Advice {
                  a different one), so votes and acknowledged writes could be lost: start the \
                  member with its original data directory, including member/identity, if that \
                  exists and is not already in use. {replace}"
+            ),
+            Refusal::Copy if rejection.has_diverged() => format!(
+                "the Raft log in {root} contradicts that of the leader {by}, as after data \
+                 directories are restored from disk snapshots; its data is unchanged. First save \
+                 the writes that only this member may have: `quorate utl snapshot save {} FILE`. \
+                 {replace}",
+                self.directories()
             ),
             Refusal::Copy => format!(
                 "{root} is an older copy of the data directory of member {member} ({by} recorded \

@@ -7,6 +7,9 @@ use quorate_common::version;
 use quorate_core::api::diagnosispb::{Observation, View};
 use quorate_core::wal::Identity;
 
+/// The error in the status of a member that has not caught up since it started.
+pub const STARTING: &str = "this member is starting, and has not caught up yet";
+
 /// The reason given by a member that started without a usable backend.
 pub const NEEDS_STORE: &str = "its backend is corrupted, and it needs a snapshot from a peer";
 

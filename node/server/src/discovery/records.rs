@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_client::dns::{Domain, Record, SrvService};
-use quorate_common::url::Url;
+use quorate_common::url::{Url, resolve_all};
 use quorate_core::discovery::{Address, Mismatch, initial_members, own_index};
 
 use super::with_initial_members;
@@ -21,13 +21,13 @@ pub async fn discover(config: &Config, domain: &Domain) -> Result<Config, Error>
     let urls: Vec<Url> = urls.collect::<Result<_, _>>().map_err(|reason| {
         ErrorKind::Startup.wrap(format!("--discovery-srv: invalid record in {services}"), reason)
     })?;
-    // The system resolver blocks.
-    let advertised = config.advertise_peer.clone();
-    let addresses = |urls: Vec<Url>| urls.iter().map(address).collect::<Vec<_>>();
-    let looked_up = tokio::task::spawn_blocking(move || (addresses(urls), addresses(advertised)));
-    let (records, own) = looked_up.await.map_err(|error| ErrorKind::Startup.with_cause(error))?;
+    let mut own: Vec<Address> = config.advertise_peer.iter().map(address).collect();
     let is_secure = own.iter().any(|own| own.is_secure);
-    let all = initial_members(records, is_secure);
+    let mut all = initial_members(urls.iter().map(address).collect(), is_secure);
+    // Addresses matter only if no record has one of our host names.
+    if matches!(own_index(&all, &own), Err(Mismatch::Missing)) {
+        resolve(own.iter_mut().chain(&mut all).collect()).await?;
+    }
     let listed = all.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
     let own = match own_index(&all, &own) {
         Ok(own) => name(&all[own]),
@@ -48,8 +48,21 @@ pub async fn discover(config: &Config, domain: &Domain) -> Result<Config, Error>
 
 fn address(url: &Url) -> Address {
     let (host, port) = url.address();
-    let (is_secure, places) = (url.is_secure(), url.resolve());
-    Address { host: host.to_ascii_lowercase(), port, is_secure, places }
+    Address { host: host.to_ascii_lowercase(), port, is_secure: url.is_secure(), places: vec![] }
+}
+
+async fn resolve(addresses: Vec<&mut Address>) -> Result<(), Error> {
+    // The URL of a Unix socket has no host to resolve.
+    let parse = |address: &'_ mut Address| address.to_string().parse::<Url>().ok();
+    let (addresses, urls): (Vec<_>, Vec<Url>) =
+        addresses.into_iter().filter_map(|it| parse(it).map(|url| (it, url))).unzip();
+    // The system resolver blocks.
+    let resolved = tokio::task::spawn_blocking(move || resolve_all(&urls)).await;
+    let resolved = resolved.map_err(|error| ErrorKind::Startup.with_cause(error))?;
+    for (address, places) in addresses.into_iter().zip(resolved) {
+        address.places = places;
+    }
+    Ok(())
 }
 
 /// Returns a member's placeholder name, used until it publishes its own.

@@ -25,6 +25,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::backup::{self, BackupStream};
 use super::{serve, unexpected};
+use crate::diagnostics::waiting::STARTING;
 use crate::member::Member;
 use crate::responses::{FailureMode, Supervision};
 
@@ -37,14 +38,19 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
+        // This comes first, so that a status without it has a current revision.
+        let starting = (!self.0.waiters.is_ready()).then(|| STARTING.to_owned());
         match serve(&self.0, request, |_| RouterRequest::Status).await? {
             RouterResponse::Status(status) => Ok(Response::new(StatusResponse {
                 errors: (status.errors.into_iter())
+                    .chain(starting)
                     .chain(self.0.snapshot_progress.describe())
                     .chain(self.0.disk_problem().map(str::to_owned))
                     .collect(),
                 version: version::ETCD.to_owned(),
-                db_size: i64::try_from(self.0.space.size(&self.0.store())).unwrap_or(i64::MAX),
+                db_size: i64::try_from(self.0.space.size(&self.0.store()))
+                    .unwrap_or(i64::MAX)
+                    .max(status.db_size_in_use),
                 db_size_quota: self.0.space.quota(),
                 is_learner: self.0.is_learner(),
                 ..status

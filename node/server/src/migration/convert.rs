@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::etcd::{self, Etcd, Members, Membership, Position};
-use crate::startup::existing::is_advertised;
+use crate::startup::own_urls::{OwnUrls, ReportLookups};
 
 /// The bytes of rows in one part of the converted data.
 const PART_BYTES: usize = 1 << 20;
@@ -66,12 +66,12 @@ pub fn prepare(config: &Config, fence: &Fence) -> Result<Status, Error> {
 
 impl Source {
     /// Reads the data directory, and changes nothing.
-    pub fn read(config: &Config) -> Result<Self, Error> {
+    pub fn read(config: &Config, report: ReportLookups<'_>) -> Result<Self, Error> {
         let Position { owner, last, committed, members, .. } =
             Position::read(&config.data_dir, config.wal_dir.as_deref())
                 .or_kind(ErrorKind::Startup)?;
         let status = describe(owner, last, &members);
-        check_members(config, &status.log)?;
+        check_members(config, &status.log, report)?;
         Ok(Self { status, committed })
     }
 
@@ -164,7 +164,8 @@ fn listed(members: &Members) -> impl Iterator<Item = Member> {
     })
 }
 
-fn check_members(config: &Config, log: &Log) -> Result<(), Error> {
+fn check_members(config: &Config, log: &Log, report: ReportLookups<'_>) -> Result<(), Error> {
+    let advertised = OwnUrls::new(&config.advertise_peer, report).members(&log.members);
     for peer in log.members.iter().filter(|member| member.id != log.owner) {
         let id = NodeId(peer.id);
         for url in &peer.peer_ur_ls {
@@ -172,7 +173,7 @@ fn check_members(config: &Config, log: &Log) -> Result<(), Error> {
                 ErrorKind::Startup.wrap(format!("peer URL of member {id}"), error)
             })?;
         }
-        if is_advertised(config, peer) {
+        if advertised.contains(&id) && !advertised.contains(&NodeId(log.owner)) {
             return Err(ErrorKind::Startup.with(format!(
                 "the data belongs to member {}, but --initial-advertise-peer-urls to member {id}",
                 NodeId(log.owner)

@@ -39,7 +39,9 @@ pub async fn check(config: &Config) -> Result<String, Error> {
     }
     descriptors::raise().and_then(|_| descriptors::check()).or_kind(ErrorKind::System)?;
     check_addresses(config)?;
-    let read = || Source::read(config)?.check_wal(config).and_then(|()| Conversion::read(config));
+    let read = || {
+        Source::read(config, &|| None)?.check_wal(config).and_then(|()| Conversion::read(config))
+    };
     let conversion = (1..ATTEMPTS).fold(read(), |result, _| result.or_else(|_| read()))?;
     let (keys, revision) = (conversion.store.keys(), conversion.store.revision());
     let rehearsal = Rehearsal::new(config)?;

@@ -53,7 +53,8 @@ type Start = (Participant, Option<Error>);
 
 impl Migration {
     /// Locks and inspects the directory. Returns `None` if there is nothing to migrate.
-    pub fn begin(config: &Config) -> Result<Option<Self>, Error> {
+    pub fn begin(listeners: &StartupListeners<'_>) -> Result<Option<Self>, Error> {
+        let config = listeners.config;
         let (root, fence) = (&config.data_dir, Fence::of(&config.data_dir));
         // The normal startup reports a directory that cannot be inspected.
         let has_etcd = etcd::is_data_dir(root).unwrap_or(false);
@@ -63,7 +64,7 @@ impl Migration {
         let directory = lock_directory(root, "--data-dir")?;
         let database = has_etcd.then(|| etcd::lock(root)).transpose();
         let _locks = (directory, database.or_kind(ErrorKind::DataDirLocked)?);
-        let start = inspect(config, &fence, has_etcd).or_kind(ErrorKind::Startup)?;
+        let start = inspect(listeners, &fence, has_etcd).or_kind(ErrorKind::Startup)?;
         Ok(start.map(|start| Self { fence, start, _locks }))
     }
 
@@ -86,7 +87,12 @@ impl Migration {
 
 /// Returns `None` if the flags do not request a migration. The normal startup then rejects etcd's
 /// data.
-fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Start>, Error> {
+fn inspect(
+    listeners: &StartupListeners<'_>,
+    fence: &Fence,
+    has_etcd: bool,
+) -> Result<Option<Start>, Error> {
+    let config = listeners.config;
     let (root, wal) = (&config.data_dir, config.wal_dir.as_deref());
     // The operator has replaced member/, and left the fence.
     if fence.is_own() && is_freshly_restored(root, wal) {
@@ -108,7 +114,7 @@ fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Star
             root.display()
         )));
     }
-    let source = Source::read(config)
+    let source = Source::read(config, &|| listeners.report_lookups())
         .map_err(|error| error.map_message(|reason| report::unreadable(config, &reason)))?;
     let obstacle = source.check_wal(config).err();
     Ok(Some((Participant::new(source.status, source.committed), obstacle)))

@@ -83,12 +83,12 @@ pub fn run(
         let start_timeout =
             supervisor.hooks.map(|_| StartTimeout::extend_while_loading(&runtimes.clients));
         let report_addresses = || _ = opened.send(ports.addresses(&config));
-        if let Some(migration) = Migration::begin(&config)? {
-            let listeners =
-                StartupListeners { ports: &ports, runtimes, config: &config, security: &security };
-            if !migration.finish(&listeners, supervisor, &report_addresses)? {
-                return Ok(());
-            }
+        let listeners =
+            StartupListeners { ports: &ports, runtimes, config: &config, security: &security };
+        if let Some(migration) = Migration::begin(&listeners)?
+            && !migration.finish(&listeners, supervisor, &report_addresses)?
+        {
+            return Ok(());
         }
         let data = data.insert(DataDir::open(&config.data_dir, config.wal_dir.as_deref())?);
         report_addresses();

@@ -13,15 +13,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_common::clock::TICK;
-use quorate_common::url::{Url, urls_are_equivalent};
+use quorate_common::url::Url;
 use quorate_common::version;
-use quorate_core::api::etcdserverpb::Member;
 use quorate_core::startup::{RunningCluster, Search, SearchStep};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
 use tokio::sync::watch::Sender;
 use tokio::time::sleep;
 
+use super::own_urls::OwnUrls;
 use crate::config::{Config, url_strings};
 use crate::datadir::rejection::{Advice, WITHOUT_QUORUM};
 use crate::diagnostics::waiting::Waiting;
@@ -69,7 +69,7 @@ pub async fn find_cluster(
                         cluster_version
                             .admit(version::RELEASE)
                             .map_err(|error| ErrorKind::Startup.with(error))?;
-                        if let Some(own) = cluster.identify(own, |it| is_advertised(config, it)) {
+                        if let Some(own) = identify(config, &cluster, own) {
                             return Ok((own, cluster));
                         }
                         search.not_listed();
@@ -153,8 +153,15 @@ pub fn peer_urls(config: &Config) -> Vec<&Url> {
     others.flat_map(|(_, urls)| urls).collect()
 }
 
-/// Whether a member has the peer URLs that the flags advertise.
-pub fn is_advertised(config: &Config, member: &Member) -> bool {
-    let urls: Vec<Url> = member.peer_ur_ls.iter().filter_map(|url| url.parse().ok()).collect();
-    urls_are_equivalent(&urls, &config.advertise_peer)
+/// Finds this member in a running cluster, by its IDs if it knows them.
+fn identify(config: &Config, cluster: &RunningCluster, own: Option<Identity>) -> Option<Identity> {
+    if own.is_some() {
+        return cluster.identify(own, |_| false);
+    }
+    // The ports already report the search.
+    let matching = OwnUrls::new(&config.advertise_peer, &|| None).members(&cluster.members);
+    let matching = cluster.members.iter().filter(|it| matching.contains(&NodeId(it.id)));
+    // A stopped peer's name may still resolve to our address. An added member has no name yet.
+    let best = matching.min_by_key(|it| !it.name.is_empty() && it.name != config.name)?;
+    cluster.identify(None, |it| it.id == best.id)
 }

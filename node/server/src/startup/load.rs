@@ -9,9 +9,10 @@ use quorate_core::startup::{self, Incarnation, Options, Planner, StartError, Ste
 use quorate_core::store::Store;
 use quorate_core::wal::{self, Layout};
 
-use super::existing::{is_advertised, peer_urls};
+use super::existing::peer_urls;
 use super::files::Files;
 use super::ignored_flags::log_ignored_flags;
+use super::own_urls::OwnUrls;
 use super::peers::ClusterLocator;
 use crate::config::Config;
 use crate::datadir::identity::DirectoryIdentity;
@@ -60,8 +61,10 @@ fn load(
 ) -> Result<DurableState, Error> {
     let mut planner = Planner::new(options(config), Incarnation(random_id()), random_id());
     let mut files = Files::new(data, config.space.cache_bytes);
+    let report_lookups = || cluster.report_lookups();
+    let own_urls = OwnUrls::new(&config.advertise_peer, &report_lookups);
     let started = loop {
-        let step = planner.step(&mut files, |member| is_advertised(config, member));
+        let step = planner.step_matching(&mut files, |members| own_urls.members(members));
         let explained =
             |error| ErrorKind::Startup.with(explain(config, &files, &error)).caused_by(error);
         match step.map_err(explained)? {
@@ -72,7 +75,7 @@ fn load(
             Step::Bootstrap => {
                 let discovered = cluster.discover()?;
                 let initial = discovered.as_ref().unwrap_or(config).initial_cluster();
-                initial.check().or_kind(ErrorKind::Startup)?;
+                initial.check_with(&own_urls).or_kind(ErrorKind::Startup)?;
                 let members = initial.members();
                 planner.bootstrap(initial.identity(&members), members);
             }

@@ -5,6 +5,7 @@
 //!   security.rs            loads or generates certificates
 //!   load.rs                drives the startup planner      files.rs    executes its operations
 //!   existing.rs, peers.rs  query the peers for the running cluster
+//!   own_urls.rs            finds this member in a member list
 //!   waiting.rs             what clients get while a startup waits for peers
 //!   ignored_flags.rs       logs the flags that the data overrides
 //!   join.rs                drives the admission
@@ -22,6 +23,7 @@ mod ignored_flags;
 pub mod join;
 pub mod load;
 pub mod offline;
+pub mod own_urls;
 pub mod peers;
 pub mod publish;
 pub mod restored;

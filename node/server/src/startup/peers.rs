@@ -6,7 +6,7 @@ use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
 use super::existing::{self, Joining};
-use super::waiting::StartupListeners;
+use super::waiting::{ReportGuard, StartupListeners};
 use crate::config::Config;
 use crate::config::discovery::Discovery;
 use crate::diagnostics::waiting::Waiting;
@@ -20,6 +20,11 @@ pub trait ClusterLocator {
     /// initial members.
     fn discover(&self) -> Result<Option<Config>, Error> {
         Ok(None)
+    }
+
+    /// See [`StartupListeners::report_lookups`].
+    fn report_lookups(&self) -> Option<ReportGuard> {
+        None
     }
 
     /// Finds the running cluster that this member was added to or, if `own` is known, already
@@ -60,6 +65,10 @@ impl ClusterLocator for ConfiguredPeers<'_> {
         let _serving = self.listeners.report(&waiting)?;
         let found = self.until_shutdown(discovery::discover(config, discovery, &waiting));
         found.map(Some)
+    }
+
+    fn report_lookups(&self) -> Option<ReportGuard> {
+        self.listeners.report_lookups()
     }
 
     fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, Error> {

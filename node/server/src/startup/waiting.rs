@@ -54,6 +54,11 @@ impl StartupListeners<'_> {
         self.open(waiting, peers, REPORT_DELAY)
     }
 
+    /// Starts reporting a wait for DNS. An error recurs when the member opens its ports.
+    pub fn report_lookups(&self) -> Option<ReportGuard> {
+        self.report(&Waiting::new("it is resolving the host names of peer URLs", None)).ok()
+    }
+
     /// Starts reporting the wait to clients, and immediately serves the peer port with `peers`.
     pub fn report_to_clients(
         &self,

@@ -35,7 +35,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 
-use crate::diagnostics::waiting::Waiting;
+use crate::diagnostics::waiting::{STARTING, Waiting};
 use crate::grpc::{unary, view};
 use crate::http as web;
 use crate::http::{gateway, metrics, ui};
@@ -135,7 +135,10 @@ impl State {
         let status = StatusResponse {
             header: Some(header.unwrap_or_default()),
             version: version::ETCD.to_owned(),
-            errors: vec![self.waiting.detailed_reason()],
+            errors: vec![self.waiting.detailed_reason(), STARTING.to_owned()],
+            // etcdctl 3.6 and later divide by the size.
+            db_size: 1,
+            db_size_in_use: 1,
             ..StatusResponse::default()
         };
         unary::success(unary::body(unary::encode(&status)))

@@ -195,6 +195,7 @@ impl Cluster {
                 member.inbox.push(Input::Receive(envelope));
             }
         }
+        self.persist(at);
     }
 
     fn check(&mut self, at: usize) -> Check {

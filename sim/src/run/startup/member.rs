@@ -92,7 +92,8 @@ impl Member {
             admission,
             processes,
             connections: BTreeMap::new(),
-            consensus: Consensus::new(consensus.expect("the planner checked WAL and backend")),
+            consensus: Consensus::new(consensus.expect("the planner checked WAL and backend"))
+                .with_divergence_check(),
             store: started.store,
             peers: BTreeMap::new(),
             inbox: Vec::new(),
@@ -146,6 +147,9 @@ impl Member {
         }
         while !self.inbox.is_empty() {
             let round = self.consensus.drain(mem::take(&mut self.inbox));
+            if let Some(divergence) = self.consensus.divergence() {
+                return self.admission.on_divergence(divergence.peer);
+            }
             self.execute(round, data);
         }
     }

@@ -20,6 +20,8 @@ mod cluster;
 mod connections;
 mod copies;
 mod generator;
+#[cfg(test)]
+mod live_copies;
 mod lost_backend;
 mod machine;
 mod member;

@@ -21,6 +21,7 @@ pub fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
     let database = builder(path).worker_threads_unchecked(0).open().unwrap();
     let rows = database.keyspace(KEYSPACE, || options).unwrap();
     Storage {
+        memtable_bytes: MEMTABLE_BYTES,
         path: path.into(),
         database,
         rows,

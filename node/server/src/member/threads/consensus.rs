@@ -220,6 +220,7 @@ impl Driver {
         let received = Load::received(&inputs);
         let round = self.consensus.drain(inputs.drain(..));
         self.inputs = inputs;
+        self.check_divergence(member);
         member.release_received(received);
         self.batching.note_writes(&round.writes, member.waiters.count(), self.clock.now);
         self.dispatch(member, round, context);
@@ -227,6 +228,20 @@ impl Driver {
             self.observe(member, ticks);
         }
         state
+    }
+
+    /// Stops the member if its log contradicts the leader's, before it writes anything more.
+    fn check_divergence(&mut self, member: &Member) {
+        if let Some(contradiction) = self.consensus.take_contradiction() {
+            tracing::warn!(
+                "ignoring a peer whose data directory may have been restored from another point in \
+                 time: {contradiction}"
+            );
+        }
+        if let Some(divergence) = self.consensus.divergence() {
+            tracing::error!("the Raft logs have diverged: {divergence}");
+            member.directory.exit_diverged(divergence.peer);
+        }
     }
 
     fn observe(&mut self, member: &Member, elapsed: Ticks) {

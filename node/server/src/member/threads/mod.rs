@@ -106,7 +106,7 @@ impl Threads {
         let loaded = store.applied().index;
         let consensus = startup::start(settings, &mut recovered, &store, sources)
             .or_kind(ErrorKind::Startup)?;
-        let consensus = Consensus::new(consensus);
+        let consensus = Consensus::new(consensus).with_divergence_check();
         let status = MemberStatus::new(consensus.view());
         let waiters = Waiters::new(identity.member, boot, replies);
         let auth = Authenticator::new(&config.auth, identity.cluster)?;
@@ -187,6 +187,7 @@ impl Parts {
         history.spill_beside(&storage.path);
         member.store_mut().limit_cache(cache_bytes);
         backup::start(config, member)?;
+        storage.memtable_bytes = storage.memtable_bytes.min(config.space.write_buffer_bytes);
         storage.progress = Arc::clone(&member.apply_progress);
         let storage = StorageThread {
             storage,
@@ -210,7 +211,7 @@ impl Parts {
             incoming: None,
         };
         let apply = Arc::new(Mutex::new(ApplyThread {
-            image: Image::new(None),
+            image: Image::of_size(config.space.write_buffer_bytes as usize),
             member: share(),
             work,
             rows_due: None,

@@ -1,0 +1,135 @@
+//! Puts back copies of data directories that were taken while their members ran.
+//!
+//! No handshake detects those, and they fork the history. No member may abort, and one that keeps
+//! running must follow the leader. Startup plans cannot express this, because nothing
+//! predicts which members survive.
+
+use quorate_core::api::etcdserverpb::PutRequest;
+use quorate_core::api::wire::command::Action;
+use quorate_core::raft::RoleKind;
+use quorate_core::random::Random;
+
+use super::cluster::Cluster;
+use super::machine::{Flags, Process, Role};
+use super::member::BACKEND_LAG;
+use super::plan::StartupPlan;
+use super::settling::contains;
+use super::stale::check_stays_rejected;
+
+const MEMBERS: usize = 3;
+
+/// Returns a cluster whose members serve. Nothing is promised about their writes.
+fn bootstrapped(seed: u64) -> Cluster {
+    let plan = StartupPlan {
+        seed,
+        members: MEMBERS,
+        old_handshake: false,
+        no_probe: false,
+        steps: vec![],
+    };
+    let mut cluster = Cluster::new(&plan, None);
+    for machine in &mut cluster.machines[..MEMBERS] {
+        machine.flags = Flags::bootstrap(MEMBERS);
+        machine.start(Role::Outsider);
+    }
+    cluster.pass(150).unwrap();
+    assert!(leader(&cluster).is_some(), "seed {seed}");
+    cluster
+}
+
+fn leader(cluster: &Cluster) -> Option<usize> {
+    let view = |at: usize| cluster.machines[at].member().map(|it| it.consensus.view());
+    (0..MEMBERS).find(|at| view(*at).is_some_and(|view| view.role == RoleKind::Leader))
+}
+
+fn exited(cluster: &Cluster) -> Vec<usize> {
+    let has_diverged = |at: &usize| match &cluster.machines[*at].process {
+        Process::Rejected(rejection) => rejection.has_diverged(),
+        _ => false,
+    };
+    (0..MEMBERS).filter(has_diverged).collect()
+}
+
+#[test]
+fn a_later_copy_exits_and_the_serving_members_do_not() {
+    for seed in 0..60 {
+        let (mut cluster, mut random) = (bootstrapped(seed), Random::new(seed));
+        let late = random.below(MEMBERS as u64) as usize;
+        let mut copies: Vec<_> = cluster.machines.iter().map(|it| it.data.clone()).collect();
+        cluster.pass(BACKEND_LAG + 30 + random.below(30)).unwrap();
+        copies[late] = cluster.machines[late].data.clone();
+        for (at, copy) in copies.into_iter().enumerate().take(MEMBERS) {
+            let machine = &mut cluster.machines[at];
+            machine.kill();
+            machine.data = copy;
+            if at != late {
+                machine.start(Role::Outsider);
+            }
+        }
+        // The others' log may be shorter or longer than the late member's by then.
+        while leader(&cluster).is_none() {
+            cluster.pass(1).unwrap();
+        }
+        cluster.pass(5 + random.below(60)).unwrap();
+        cluster.machines[late].start(Role::Outsider);
+        cluster.pass(150).unwrap();
+        assert_eq!(exited(&cluster), [late], "seed {seed}");
+        assert!(leader(&cluster).is_some(), "seed {seed}");
+        check_stays_rejected(&mut cluster, late).unwrap();
+    }
+}
+
+#[test]
+fn a_follower_that_has_lost_acknowledged_entries_exits() {
+    for seed in 0..20 {
+        let mut cluster = bootstrapped(seed);
+        let follower = (leader(&cluster).unwrap() + 1) % MEMBERS;
+        let copy = cluster.machines[follower].data.clone();
+        cluster.pass(40).unwrap();
+        let machine = &mut cluster.machines[follower];
+        machine.kill();
+        machine.data = copy;
+        machine.start(Role::Outsider);
+        cluster.pass(100).unwrap();
+        assert_eq!(exited(&cluster), [follower], "seed {seed}");
+        check_stays_rejected(&mut cluster, follower).unwrap();
+    }
+}
+
+#[test]
+fn no_member_aborts_whichever_copies_are_restored_in_whichever_order() {
+    let mut exits = 0;
+    for seed in 0..150 {
+        let (mut cluster, mut random) = (bootstrapped(seed), Random::new(seed));
+        let mut copies = Vec::new();
+        for at in 0..MEMBERS {
+            copies.push((at, cluster.machines[at].data.clone()));
+            // A partition of the leader puts the next copy into a later term.
+            let isolated = leader(&cluster).filter(|_| random.below(3) == 0);
+            isolated.inspect(|at| cluster.machines[*at].partitioned = true);
+            cluster.pass(random.below(100)).unwrap();
+            cluster.machines.iter_mut().for_each(|machine| machine.partitioned = false);
+        }
+        copies.retain(|_| random.below(4) > 0);
+        for (at, copy) in &copies {
+            cluster.machines[*at].kill();
+            cluster.machines[*at].data = copy.clone();
+        }
+        while !copies.is_empty() {
+            let (at, _) = copies.swap_remove(random.below(copies.len() as u64) as usize);
+            cluster.machines[at].start(Role::Outsider);
+            cluster.pass(random.below(80)).unwrap();
+        }
+        cluster.pass(200).unwrap();
+        exits += exited(&cluster).len();
+        assert!(exited(&cluster).len() < MEMBERS, "seed {seed}: no member is left");
+        let Some(leader) = leader(&cluster) else { continue };
+        let put = PutRequest { key: "last".into(), ..Default::default() };
+        cluster.machines[leader].member_mut().unwrap().propose(Action::Put(put));
+        cluster.pass(20).unwrap();
+        for member in cluster.machines.iter().filter_map(|machine| machine.member()) {
+            assert!(contains(&member.store, &"last".into()), "seed {seed}");
+        }
+    }
+    assert!(exits > 20, "{exits} members have exited");
+}
