@@ -173,10 +173,17 @@ impl Endpoints {
         Some(next)
     }
 
+    /// Whether `address` is the sticky endpoint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_current(&self, address: &str) -> bool {
+        self.current.as_deref() == Some(address)
+    }
+
     /// Records a call that was canceled or timed out before its response.
     #[doc(hidden)]
     pub fn abandoned(&mut self, address: &str) {
-        self.is_suspect |= self.current.as_deref() == Some(address) && self.all.len() > 1;
+        self.is_suspect |= self.is_current(address) && self.all.len() > 1;
     }
 
     /// Returns when the sticky endpoint needs a check, if it does.

@@ -1,9 +1,13 @@
-//! Watches that require a leader, as those of etcdctl and Kubernetes do, through a proxy.
+//! Watches through a proxy whose member fails. etcdctl and Kubernetes make them require a leader.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 use crate::common::cluster::start_all;
 use crate::common::front::ProxyProcess;
 use crate::common::watch::{Stream, one};
-use crate::common::{Server, wait};
+use crate::common::{Client, SOON, Server, wait};
 
 async fn watch_through_proxy(member: &Server) -> (ProxyProcess, Stream) {
     let proxy = ProxyProcess::start("grpc-proxy", &[&member.client_url], &["--debug"]);
@@ -35,4 +39,25 @@ async fn a_watch_fails_when_its_member_reports_no_leader() {
     let (_proxy, mut stream) = watch_through_proxy(&members[0]).await;
     members[1].kill();
     assert_eq!(stream.next().await.unwrap_err().message(), "etcdserver: no leader");
+}
+
+/// The members are separate clusters here, so that a response shows which one sent it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_that_requires_no_leader_follows_the_requests_to_another_member() {
+    let mut pairs = [Server::cluster(2), Server::cluster(2)];
+    pairs.iter_mut().for_each(|pair| start_all(pair));
+    let urls = pairs.each_ref().map(|pair| pair[0].client_url.as_str());
+    let proxy = ProxyProcess::start("grpc-proxy", &urls, &[]);
+    let mut stream = Stream::open(&proxy.url()).await;
+    let cluster = stream.watch(one("k")).await.header.unwrap().cluster_id;
+    let first = pairs[0][0].client().await.status().await.unwrap().header.unwrap().cluster_id;
+    pairs[usize::from(cluster != first)][1].kill();
+
+    // This client always gives up before the member does.
+    let client = Client::connect(&proxy.url()).await;
+    let retry = async {
+        while !matches!(timeout(Duration::from_secs(1), client.put("k", "v")).await, Ok(Ok(_))) {}
+    };
+    timeout(SOON, retry).await.unwrap();
+    assert_eq!(stream.events(1).await[0].kv.as_ref().unwrap().value, "v");
 }

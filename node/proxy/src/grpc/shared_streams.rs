@@ -8,6 +8,7 @@
 //! ```
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -169,8 +170,13 @@ async fn listen<M: Message + Default>(
         Ok(opened) => opened,
         Err(status) => return status,
     };
+    let mut left = pin!(proxy.upstream.left(&address));
     let end = loop {
-        let message = match messages.message().await {
+        let received = tokio::select! {
+            received = messages.message() => received,
+            () = &mut left => return Status::unavailable("the proxy has left this member"),
+        };
+        let message = match received {
             Ok(Some(message)) => decoded(message),
             Ok(None) => break Status::unavailable("the member closed the stream"),
             Err(status) => break status,

@@ -25,7 +25,7 @@ use quorate_common::causes::cause_of;
 use quorate_common::clock::TICK;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::proxy::{Endpoint, Endpoints, UpstreamFailure};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_stream::Stream;
@@ -65,6 +65,8 @@ pub struct Upstream {
     /// Held by the caller that is waiting for a dial.
     dialling: tokio::sync::Mutex<Dials>,
     has_abandoned_call: Notify,
+    /// The last member that responded while it was the current one.
+    serving: watch::Sender<Option<Arc<str>>>,
     settings: Settings,
     limits: MessageLimits,
     clock: Clock,
@@ -132,6 +134,7 @@ impl Upstream {
             channels: Mutex::default(),
             dialling: tokio::sync::Mutex::default(),
             has_abandoned_call: Notify::new(),
+            serving: watch::Sender::new(None),
             settings,
             limits,
             clock,
@@ -224,7 +227,10 @@ impl Upstream {
             member.streaming(request(metadata, messages), path.clone(), RawCodec).await
         };
         match opened.await {
-            Ok(response) => Ok((connection.address, response.into_inner())),
+            Ok(response) => {
+                self.record_response(&connection.address);
+                Ok((connection.address, response.into_inner()))
+            }
             Err(status) => {
                 self.record_failure(&connection.address, classify(&status));
                 Err(status)
@@ -235,6 +241,15 @@ impl Upstream {
     /// Records why a stream closed, so that the next one can avoid a failed member.
     pub fn stream_ended(&self, address: &Arc<str>, status: &Status) {
         self.record_failure(address, classify(status));
+    }
+
+    /// Returns once another member serves instead of `address`. A partitioned member keeps the
+    /// streams open that require no leader, but sends them nothing.
+    pub async fn left(&self, address: &Arc<str>) {
+        let is_other =
+            |serving: &Option<Arc<str>>| serving.as_ref().is_some_and(|it| it != address);
+        // This cannot fail, because `self` has the sender.
+        let _ = self.serving.subscribe().wait_for(is_other).await;
     }
 
     /// Leaves a member that does not serve, even if no client waits for its error. Never returns.
@@ -310,7 +325,10 @@ impl Upstream {
             pending.has_response = !result.as_ref().is_err_and(is_timeout);
             drop(pending);
             let status = match result {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    self.record_response(&address);
+                    return Ok(response);
+                }
                 Err(status) => status,
             };
             let failure = classify(&status);
@@ -324,6 +342,13 @@ impl Upstream {
             if !is_of_learner(&status) || self.endpoints().len() == 1 {
                 last = Some(status);
             }
+        }
+    }
+
+    fn record_response(&self, address: &Arc<str>) {
+        let is_known = self.serving.borrow().as_ref() == Some(address);
+        if !is_known && lock(&self.endpoints).is_current(address) {
+            self.serving.send_replace(Some(Arc::clone(address)));
         }
     }
 
