@@ -88,8 +88,10 @@ impl Consensus {
             }
             if let (Input::Receive(envelope), Some(check)) = (&input, &mut self.check)
                 && self.member.listens_to(envelope)
-                && !check.admits(self.member.raft_node(), envelope)
+                && !check.admits(self.member.raft_node(), envelope, self.member.now)
             {
+                self.outputs
+                    .extend(check.question.take().map(raft::Output::Send).map(Output::Raft));
                 continue;
             }
             self.member.handle(input);

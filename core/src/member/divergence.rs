@@ -10,6 +10,11 @@
 //!   a follower          it has more entries than we, its leader        the message is dropped
 //!   a candidate         it lacks an entry that we have committed       the message is dropped
 //! ```
+//! A contradicting log can win an election, because votes compare only last entries. So a leader
+//! that has committed nothing yet is first *ignored*. If it is in the minority it then steps down,
+//! and gets no more votes from us. Conversely, a leader from before our committed entries is asked
+//! for a read index before our term deposes it: it can only have a quorum if they were forgotten.
+//!
 //! Invariant: none of this happens while Raft's assumptions hold.
 
 use core::fmt;
@@ -17,7 +22,10 @@ use core::fmt;
 use quorate_raft::Log;
 
 use crate::raft::{Entry, Envelope, Message, Node};
-use crate::types::{Index, LogId, NodeId, Term};
+use crate::types::{Index, LogId, NodeId, Term, Ticks};
+
+/// The election timeouts after which an ignored leader must have a quorum without us.
+const PROOF_TIMEOUTS: u64 = 4;
 
 /// A message that Raft's rules cannot explain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,6 +48,11 @@ enum Evidence {
         committed: Index,
         confirmed: Index,
     },
+    /// A quorum confirmed the leader of a term before that of an entry committed at our start.
+    ForgottenTerm {
+        committed: Term,
+        confirmed: Term,
+    },
     SecondLeader {
         term: Term,
         first: NodeId,
@@ -53,16 +66,31 @@ enum Evidence {
 enum Verdict {
     Deliver,
     Drop(Evidence),
+    IgnoreLeader(Evidence),
+    QuestionLeader,
     Exit(Evidence),
+}
+
+/// A leader whose log contradicts ours.
+#[derive(Clone, Copy, Debug)]
+struct IgnoredLeader {
+    contradiction: Contradiction,
+    term: Term,
+    until: Ticks,
 }
 
 /// Screens the messages of one process.
 #[derive(Debug)]
 pub(super) struct DivergenceCheck {
     boot: u64,
-    committed_at_start: Index,
+    committed_at_start: LogId,
     /// The first leader that this process has seen in its latest term with a leader.
     leader: Option<(Term, NodeId)>,
+    ignored: Option<IgnoredLeader>,
+    /// When a leader from before `committed_at_start` was first and last asked for a read index.
+    questioned: Option<(Ticks, Ticks)>,
+    /// That request, until it is sent.
+    pub question: Option<Envelope>,
     /// Why this member must exit.
     pub divergence: Option<Contradiction>,
     /// A dropped message that is not reported yet, and the term and sender of the last one.
@@ -72,11 +100,15 @@ pub(super) struct DivergenceCheck {
 
 impl DivergenceCheck {
     pub fn new(node: &Node, boot: u64) -> Self {
-        let committed_at_start = node.log().commit_index();
+        let index = node.log().commit_index();
+        let committed_at_start = LogId { index, term: node.log().term(index).unwrap_or_default() };
         Self {
             boot,
             committed_at_start,
             leader: None,
+            ignored: None,
+            questioned: None,
+            question: None,
             divergence: None,
             warning: None,
             warned: None,
@@ -84,7 +116,7 @@ impl DivergenceCheck {
     }
 
     /// Returns whether Raft may have the message.
-    pub fn admits(&mut self, node: &Node, envelope: &Envelope) -> bool {
+    pub fn admits(&mut self, node: &Node, envelope: &Envelope, now: Ticks) -> bool {
         let (peer, term) = (envelope.from, node.current_term());
         if self.divergence.is_some() {
             return false;
@@ -92,7 +124,7 @@ impl DivergenceCheck {
         if let Some(leader) = node.leader_id() {
             self.leader = Some((term, leader));
         }
-        match self.judge(node, envelope) {
+        match self.judge(node, envelope, now) {
             Verdict::Deliver => return true,
             Verdict::Exit(evidence) => self.divergence = Some(Contradiction { peer, evidence }),
             Verdict::Drop(evidence) => {
@@ -100,11 +132,39 @@ impl DivergenceCheck {
                     self.warning = Some(Contradiction { peer, evidence });
                 }
             }
+            Verdict::IgnoreLeader(evidence) => {
+                let contradiction = Contradiction { peer, evidence };
+                let until = Ticks(now.0 + PROOF_TIMEOUTS * node.config().election_timeout.0);
+                self.ignored = Some(IgnoredLeader { contradiction, term: envelope.term, until });
+            }
+            Verdict::QuestionLeader => self.question(node, envelope, now),
         }
         false
     }
 
-    fn judge(&self, node: &Node, envelope: &Envelope) -> Verdict {
+    fn question(&mut self, node: &Node, envelope: &Envelope, now: Ticks) {
+        let timeout = node.config().election_timeout;
+        if self.questioned.is_none_or(|(_, last)| now.0 >= last.0 + timeout.0) {
+            self.questioned = Some((self.questioned.map_or(now, |(first, _)| first), now));
+            // Clients' reads have later rounds.
+            let message = Message::AskReadIndex { boot: self.boot, round: 0 };
+            let (from, to, term) = (envelope.to, envelope.from, envelope.term);
+            self.question = Some(Envelope { from, to, term, message });
+        }
+    }
+
+    fn may_question(&self, node: &Node, envelope: &Envelope, now: Ticks) -> bool {
+        let patience = PROOF_TIMEOUTS * node.config().election_timeout.0;
+        envelope.term < self.committed_at_start.term
+            && node.leader_id().is_none()
+            && node.membership().voters.contains(&envelope.from)
+            && self.questioned.is_none_or(|(first, _)| now.0 < first.0 + patience)
+    }
+
+    fn judge(&self, node: &Node, envelope: &Envelope, now: Ticks) -> Verdict {
+        if let Some(verdict) = self.ignored.and_then(|it| it.judge(node, envelope, now)) {
+            return verdict;
+        }
         let (log, term, last) = (node.log(), node.current_term(), node.log().last());
         match envelope.message {
             Message::Append { .. } | Message::Heartbeat { .. } | Message::Snapshot { .. }
@@ -112,10 +172,21 @@ impl DivergenceCheck {
             {
                 self.judge_leader(node, envelope)
             }
-            Message::ReadIndex { boot, index: confirmed, .. }
-                if boot == self.boot && confirmed < self.committed_at_start =>
+            Message::Append { .. } | Message::Heartbeat { .. } | Message::Snapshot { .. }
+                if self.may_question(node, envelope, now) =>
             {
-                let committed = self.committed_at_start;
+                Verdict::QuestionLeader
+            }
+            Message::ReadIndex { boot, .. }
+                if boot == self.boot && envelope.term < self.committed_at_start.term =>
+            {
+                let (committed, confirmed) = (self.committed_at_start.term, envelope.term);
+                Verdict::Exit(Evidence::ForgottenTerm { committed, confirmed })
+            }
+            Message::ReadIndex { boot, index: confirmed, .. }
+                if boot == self.boot && confirmed < self.committed_at_start.index =>
+            {
+                let committed = self.committed_at_start.index;
                 Verdict::Exit(Evidence::AheadOfLeader { committed, confirmed })
             }
             Message::AppendAccepted { matched }
@@ -143,8 +214,44 @@ impl DivergenceCheck {
             let has_leader = node.leader_id().is_some();
             return if has_leader { Verdict::Drop(evidence) } else { Verdict::Exit(evidence) };
         }
-        contradiction_with_leader(node.log(), envelope).map_or(Verdict::Deliver, Verdict::Exit)
+        match contradiction_with_leader(node.log(), envelope) {
+            None => Verdict::Deliver,
+            Some(evidence @ Evidence::OtherEntry(_)) if may_be_in_minority(node, envelope) => {
+                Verdict::IgnoreLeader(evidence)
+            }
+            Some(evidence) => Verdict::Exit(evidence),
+        }
     }
+}
+
+impl IgnoredLeader {
+    /// Judges a message of this leader, or of a candidate that has its entries.
+    fn judge(self, node: &Node, envelope: &Envelope, now: Ticks) -> Option<Verdict> {
+        let Contradiction { peer, evidence } = self.contradiction;
+        let is_in_its_term =
+            (envelope.from, envelope.term) == (peer, self.term) && node.current_term() <= self.term;
+        match envelope.message {
+            Message::RequestPreVote { last } | Message::RequestVote { last } => {
+                (last.term == self.term).then_some(Verdict::Drop(evidence))
+            }
+            Message::Heartbeat { .. } if is_in_its_term && now >= self.until => {
+                Some(Verdict::Exit(evidence))
+            }
+            _ => is_in_its_term.then_some(Verdict::Drop(evidence)),
+        }
+    }
+}
+
+/// Whether a leader's message shows no commit in its own term, and a quorum could do without it.
+fn may_be_in_minority(node: &Node, envelope: &Envelope) -> bool {
+    let has_committed = match &envelope.message {
+        Message::Append { prev, entries, commit, .. } => (entries.iter().map(Entry::id))
+            .chain([*prev])
+            .any(|id| id.term == envelope.term && id.index <= *commit),
+        Message::Snapshot { chunk, .. } => chunk.snapshot.term == envelope.term,
+        _ => false,
+    };
+    !has_committed && node.log().last().term < envelope.term && node.membership().voters.len() > 2
 }
 
 fn contradiction_with_leader(log: &Log<Entry>, envelope: &Envelope) -> Option<Evidence> {
@@ -207,6 +314,11 @@ impl fmt::Display for Contradiction {
                 f,
                 "leads with commit index {confirmed}, but this member had already committed index \
                  {committed}"
+            ),
+            Evidence::ForgottenTerm { committed, confirmed } => write!(
+                f,
+                "leads a quorum in term {confirmed}, but this member had already committed an \
+                 entry of term {committed}"
             ),
             Evidence::SecondLeader { term, first } => {
                 write!(f, "leads term {term}, but so did member {first}")

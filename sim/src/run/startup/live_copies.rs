@@ -17,9 +17,12 @@ use super::settling::contains;
 use super::stale::check_stays_rejected;
 
 const MEMBERS: usize = 3;
+/// With a short tail, a leader sends snapshots, which cannot be compared with a log.
+const SHORT_TAIL: u64 = 4;
+const LONG_TAIL: u64 = 1000;
 
 /// Returns a cluster whose members serve. Nothing is promised about their writes.
-fn bootstrapped(seed: u64) -> Cluster {
+fn bootstrapped(seed: u64, kept_tail: u64) -> Cluster {
     let plan = StartupPlan {
         seed,
         members: MEMBERS,
@@ -29,7 +32,7 @@ fn bootstrapped(seed: u64) -> Cluster {
     };
     let mut cluster = Cluster::new(&plan, None);
     for machine in &mut cluster.machines[..MEMBERS] {
-        machine.flags = Flags::bootstrap(MEMBERS);
+        (machine.flags, machine.kept_tail) = (Flags::bootstrap(MEMBERS), kept_tail);
         machine.start(Role::Outsider);
     }
     cluster.pass(150).unwrap();
@@ -50,39 +53,79 @@ fn exited(cluster: &Cluster) -> Vec<usize> {
     (0..MEMBERS).filter(has_diverged).collect()
 }
 
+/// Restores all members, of which `late` was copied that many `elections` after the others. Starts
+/// the others, and returns once they have a leader.
+fn restored_quorum(seed: u64, elections: usize, kept_tail: u64) -> (Cluster, usize) {
+    let (mut cluster, mut random) = (bootstrapped(seed, kept_tail), Random::new(seed));
+    let late = random.below(MEMBERS as u64) as usize;
+    let mut copies: Vec<_> = cluster.machines.iter().map(|it| it.data.clone()).collect();
+    for _ in 0..elections {
+        cluster.pass(80).unwrap();
+        let isolated = leader(&cluster).unwrap();
+        cluster.machines[isolated].partitioned = true;
+        cluster.pass(80).unwrap();
+        cluster.machines[isolated].partitioned = false;
+    }
+    cluster.pass(BACKEND_LAG + 30 + random.below(30)).unwrap();
+    copies[late] = cluster.machines[late].data.clone();
+    for (at, copy) in copies.into_iter().enumerate().take(MEMBERS) {
+        let machine = &mut cluster.machines[at];
+        machine.kill();
+        machine.data = copy;
+        if at != late {
+            machine.start(Role::Outsider);
+        }
+    }
+    while leader(&cluster).is_none() {
+        cluster.pass(1).unwrap();
+    }
+    (cluster, late)
+}
+
+fn assert_only_exit(cluster: &mut Cluster, late: usize, seed: u64) {
+    cluster.pass(400).unwrap();
+    assert_eq!(exited(cluster), [late], "seed {seed}");
+    assert!(leader(cluster).is_some(), "seed {seed}");
+    check_stays_rejected(cluster, late).unwrap();
+}
+
 #[test]
 fn a_later_copy_exits_and_the_serving_members_do_not() {
     for seed in 0..60 {
-        let (mut cluster, mut random) = (bootstrapped(seed), Random::new(seed));
-        let late = random.below(MEMBERS as u64) as usize;
-        let mut copies: Vec<_> = cluster.machines.iter().map(|it| it.data.clone()).collect();
-        cluster.pass(BACKEND_LAG + 30 + random.below(30)).unwrap();
-        copies[late] = cluster.machines[late].data.clone();
-        for (at, copy) in copies.into_iter().enumerate().take(MEMBERS) {
-            let machine = &mut cluster.machines[at];
-            machine.kill();
-            machine.data = copy;
-            if at != late {
-                machine.start(Role::Outsider);
-            }
-        }
+        let (elections, kept_tail) = if seed % 3 == 0 { (5, SHORT_TAIL) } else { (0, LONG_TAIL) };
+        let (mut cluster, late) = restored_quorum(seed, elections, kept_tail);
         // The others' log may be shorter or longer than the late member's by then.
+        cluster.pass(5 + seed * 7 % 60).unwrap();
+        cluster.machines[late].start(Role::Outsider);
+        assert_only_exit(&mut cluster, late, seed);
+    }
+}
+
+#[test]
+fn a_later_copy_exits_even_if_it_wins_an_election() {
+    let mut wins = 0;
+    for seed in 0..20 {
+        let (mut cluster, late) = restored_quorum(seed, 5, LONG_TAIL);
+        // The others now apply entries of their own history, and then lose their leader.
+        cluster.pass(20).unwrap();
+        let former = leader(&cluster).unwrap();
+        cluster.machines[former].partitioned = true;
+        cluster.pass(60).unwrap();
+        cluster.machines[late].start(Role::Outsider);
         while leader(&cluster).is_none() {
             cluster.pass(1).unwrap();
         }
-        cluster.pass(5 + random.below(60)).unwrap();
-        cluster.machines[late].start(Role::Outsider);
-        cluster.pass(150).unwrap();
-        assert_eq!(exited(&cluster), [late], "seed {seed}");
-        assert!(leader(&cluster).is_some(), "seed {seed}");
-        check_stays_rejected(&mut cluster, late).unwrap();
+        wins += usize::from(leader(&cluster) == Some(late));
+        cluster.machines[former].partitioned = false;
+        assert_only_exit(&mut cluster, late, seed);
     }
+    assert!(wins > 10, "{wins}");
 }
 
 #[test]
 fn a_follower_that_has_lost_acknowledged_entries_exits() {
     for seed in 0..20 {
-        let mut cluster = bootstrapped(seed);
+        let mut cluster = bootstrapped(seed, SHORT_TAIL);
         let follower = (leader(&cluster).unwrap() + 1) % MEMBERS;
         let copy = cluster.machines[follower].data.clone();
         cluster.pass(40).unwrap();
@@ -100,7 +143,7 @@ fn a_follower_that_has_lost_acknowledged_entries_exits() {
 fn no_member_aborts_whichever_copies_are_restored_in_whichever_order() {
     let mut exits = 0;
     for seed in 0..150 {
-        let (mut cluster, mut random) = (bootstrapped(seed), Random::new(seed));
+        let (mut cluster, mut random) = (bootstrapped(seed, SHORT_TAIL), Random::new(seed));
         let mut copies = Vec::new();
         for at in 0..MEMBERS {
             copies.push((at, cluster.machines[at].data.clone()));

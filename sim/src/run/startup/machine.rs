@@ -59,6 +59,8 @@ pub(super) struct Machine {
     pub added_as: Option<NodeId>,
     /// Whether a lagging peer has reported the ID of its removed predecessor instead.
     pub got_former_id: bool,
+    /// The entries that it keeps for lagging followers.
+    pub kept_tail: u64,
     /// Changes with each start.
     rng: Fate,
 }
@@ -117,6 +119,7 @@ impl Machine {
             interruption: None,
             added_as: None,
             got_former_id: false,
+            kept_tail: 4,
             rng: Fate::new(seed, "machine").of(index as u64),
         }
     }
@@ -180,7 +183,7 @@ impl Machine {
                 Ok(Step::Start(started)) => {
                     self.got_former_id &=
                         self.flags.existing && self.added_as != Some(started.wal.identity.member);
-                    let member = Member::new(*started, self.rng.number().max(1));
+                    let member = Member::new(*started, self.rng.number().max(1), self.kept_tail);
                     log(format_args!(
                         "starts as member {}: {:?}",
                         member.identity.member,

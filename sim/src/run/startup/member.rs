@@ -64,7 +64,7 @@ pub(super) struct Remote {
 }
 
 impl Member {
-    pub fn new(mut started: Started, boot: u64) -> Self {
+    pub fn new(mut started: Started, boot: u64, kept_tail: u64) -> Self {
         let identity = started.wal.identity;
         let admission = Admission::new(&started, None);
         let processes = PeerProcesses::new(&started);
@@ -74,9 +74,9 @@ impl Member {
             boot,
             heartbeat: Ticks(5),
             election: Ticks(20),
-            discard_batch: 16,
+            discard_batch: 4 * kept_tail,
             lease_checkpoint: Ticks::from_millis(300_000),
-            kept_tail: 4,
+            kept_tail,
             window: WINDOW_BYTES,
             retention: RETENTION_BYTES,
             forwards: FORWARDS,
