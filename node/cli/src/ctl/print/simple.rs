@@ -248,7 +248,7 @@ pub fn status_cells(entry: &EndpointStatus) -> [String; 16] {
         size(status.db_size_in_use),
         percentage_not_in_use(status),
         size(status.db_size_quota),
-        (status.leader == id).to_string(),
+        (id != 0 && status.leader == id).to_string(),
         status.is_learner.to_string(),
         status.raft_term.to_string(),
         status.raft_index.to_string(),
