@@ -58,11 +58,15 @@ impl Checker for ResponseMemory {
     }
 
     fn on_clients_checked(&mut self, cluster: &Cluster, member: usize) -> Check {
-        check(cluster, member, |pools| pools.check_no_wait_for_stalled())
+        check(cluster, member, |pools| {
+            pools.check_no_wait_for_stalled()?;
+            // This also holds if the core has set no deadline, but one may be about to expire.
+            pools.check_no_wait_for_slow(2 * pools.slow_time())
+        })
     }
 
     fn on_values_shared(&mut self, cluster: &Cluster, member: usize) -> Check {
-        check(cluster, member, |pools| pools.check_no_wait_for_slow())
+        check(cluster, member, |pools| pools.check_no_wait_for_slow(pools.slow_time()))
     }
 }
 
@@ -198,11 +202,10 @@ impl<'a> Pools<'a> {
         Ok(())
     }
 
-    fn check_no_wait_for_slow(self) -> Finding {
+    fn check_no_wait_for_slow(self, limit: Micros) -> Finding {
         let waiting = self.tickets().find(|(_, it)| it.value.wanted.is_some() && !it.value.is_lost);
         let sending_for = |it: &Ticket| it.value.sent_since.map_or(0, |since| self.now - since);
-        // The server's clients are slow after 200 ms, and stalled after 10 s.
-        let slow = self.keepers().find(|(_, it, _)| sending_for(it) > self.stall_timeout() / 50);
+        let slow = self.keepers().find(|(_, it, _)| sending_for(it) > limit);
         match waiting.zip(slow) {
             Some(((owner, _), (keeper, ticket, _))) => Err(format!(
                 "lets {owner} wait for the memory of a value that {keeper} has been reading for \
@@ -255,6 +258,11 @@ impl<'a> Pools<'a> {
 
     fn released(self, owner: Owner) -> Micros {
         self.budget.released.get(&owner.connection()).copied().unwrap_or_default()
+    }
+
+    /// The server's clients are slow after 200 ms, and stalled after 10 s.
+    fn slow_time(self) -> Micros {
+        self.stall_timeout() / 50
     }
 
     fn stall_timeout(self) -> Micros {
