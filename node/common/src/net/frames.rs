@@ -143,7 +143,7 @@ mod tests {
         for part in bytes.chunks(size) {
             scanner.scan(part, |stream, event| match (events.last_mut(), event) {
                 (Some((last, Event::Data(sum))), Event::Data(more)) if *last == stream => {
-                    *sum += more
+                    *sum += more;
                 }
                 _ => events.push((stream, event)),
             });

@@ -107,7 +107,7 @@ impl Passwords {
         // Do not log an unknown user name, which may be a password typed into the wrong field.
         let (user, from) = (hash.map(|_| check.user.clone()), check.from);
         if let Turn::RejectAfter(delay) = turn.await.map_err(|_| Unavailable::Stopped)? {
-            self.log_failure(user, from);
+            self.log_failure(user.as_deref(), from);
             tokio::time::sleep(TICK * delay.0 as u32).await;
             return Ok(false);
         }
@@ -123,7 +123,7 @@ impl Passwords {
                 None => bcrypt::hash(password, cost).is_err(),
             };
             if !is_valid {
-                passwords.log_failure(user, from);
+                passwords.log_failure(user.as_deref(), from);
             }
             passwords.with_queue(|queue| queue.scheduler.finish(attempt, is_valid));
             passwords.start_due();
@@ -132,7 +132,7 @@ impl Passwords {
         checked.await.map_err(|_| Unavailable::Stopped)
     }
 
-    fn log_failure(&self, user: Option<String>, from: Option<IpAddr>) {
+    fn log_failure(&self, user: Option<&str>, from: Option<IpAddr>) {
         if let Some(suppressed) = self.0.failure_log.line() {
             tracing::warn!(user, from = from.map(display), "invalid password{suppressed}");
         }
