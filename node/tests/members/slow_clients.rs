@@ -79,9 +79,8 @@ async fn only_the_response_with_a_closed_window_is_canceled_on_a_slow_connection
         let mut read = call(&mut connection, "KV/Range", &range).await;
         reads.push(tokio::spawn(async move { read.next::<RangeResponse>().await.map(drop) }));
     }
-    let reserved = || metric(&member, "quorate_response_memory_bytes");
-    wait("the reservations", || (reserved() > 5.4e6).then_some(()));
-    let waiting = send(&member, "KV/Range", &keys).await;
+    // At most one of these fits, even if they overtake the other requests.
+    let waiting = [send(&member, "KV/Range", &keys).await, send(&member, "KV/Range", &keys).await];
     let canceled = || metric(&member, "quorate_responses_canceled_total");
     wait("a cancellation", || {
         std::thread::sleep(Duration::from_millis(200));
