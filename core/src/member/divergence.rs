@@ -15,7 +15,7 @@
 //! and gets no more votes from us. Conversely, a leader from before our committed entries is asked
 //! for a read index before our term deposes it: it can only have a quorum if they were forgotten.
 //!
-//! Invariant: none of this happens while Raft's assumptions hold.
+//! Invariant: no contradiction is found while Raft's assumptions hold.
 
 use core::fmt;
 
@@ -154,11 +154,11 @@ impl DivergenceCheck {
     }
 
     fn may_question(&self, node: &Node, envelope: &Envelope, now: Ticks) -> bool {
-        let patience = PROOF_TIMEOUTS * node.config().election_timeout.0;
+        let timeout = PROOF_TIMEOUTS * node.config().election_timeout.0;
         envelope.term < self.committed_at_start.term
             && node.leader_id().is_none()
             && node.membership().voters.contains(&envelope.from)
-            && self.questioned.is_none_or(|(first, _)| now.0 < first.0 + patience)
+            && self.questioned.is_none_or(|(first, _)| now.0 < first.0 + timeout)
     }
 
     fn judge(&self, node: &Node, envelope: &Envelope, now: Ticks) -> Verdict {

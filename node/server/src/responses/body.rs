@@ -70,7 +70,7 @@ struct Unsent {
     /// The rest of a frame that was too large.
     rest: Bytes,
     pinned: Pinned,
-    /// Set while the body waits for its client, when the transport does not poll it by itself.
+    /// Set while the body waits for its client, because the transport does not poll it then.
     waker: Option<Waker>,
 }
 
