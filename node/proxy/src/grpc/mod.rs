@@ -11,6 +11,7 @@
 mod bytes;
 mod cluster;
 mod endpoints;
+mod failures;
 mod flags;
 mod kv;
 mod lease;

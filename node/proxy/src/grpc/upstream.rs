@@ -7,7 +7,6 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -21,7 +20,6 @@ use quorate_client::credentials::require_leader;
 use quorate_client::failure::Failure;
 use quorate_client::settings::Settings;
 use quorate_client::status::{is_of_learner, is_unprocessed};
-use quorate_common::causes::cause_of;
 use quorate_common::clock::TICK;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::proxy::{Endpoint, Endpoints, UpstreamFailure};
@@ -32,9 +30,10 @@ use tokio_stream::Stream;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
-use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming, TimeoutExpired};
+use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use super::bytes::RawCodec;
+use super::failures::{classify, client_status, is_timeout, unreachable};
 use crate::clock::{Clock, ticks};
 
 /// Headers that describe the client's connection, and are not forwarded.
@@ -462,53 +461,6 @@ fn request<Message>(metadata: &MetadataMap, message: Message) -> Request<Message
     let mut headers = metadata.clone().into_headers();
     HOP_BY_HOP_HEADERS.iter().for_each(|name| drop(headers.remove(*name)));
     Request::from_parts(MetadataMap::from_headers(headers), Extensions::default(), message)
-}
-
-/// Classifies a failure of the connection or the member. Returns `None` for application errors and
-/// expired deadlines.
-fn classify(status: &Status) -> Option<UpstreamFailure> {
-    if has_cause::<TimeoutExpired>(status) {
-        return None;
-    }
-    let is_unsent =
-        has_cause::<ConnectError>(status) || is_unprocessed(status) || is_of_learner(status);
-    if is_unsent {
-        Some(UpstreamFailure::Unsent)
-    } else if status.source().is_some() {
-        Some(UpstreamFailure::Broken)
-    } else {
-        (status.code() == Code::Unavailable).then_some(UpstreamFailure::Unserved)
-    }
-}
-
-/// Whether the client's deadline has expired, here or at the member.
-fn is_timeout(status: &Status) -> bool {
-    matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
-}
-
-/// Translates tonic's transport errors into statuses that a client understands.
-fn client_status(status: Status) -> Status {
-    if has_cause::<TimeoutExpired>(&status) {
-        return Status::deadline_exceeded("context deadline exceeded");
-    }
-    match classify(&status) {
-        Some(UpstreamFailure::Broken) => Status::unavailable(format!(
-            "the connection to the member was lost, and the request may have been applied: {}",
-            status.message()
-        )),
-        Some(UpstreamFailure::Unsent) if !is_of_learner(&status) => unreachable(),
-        Some(UpstreamFailure::Unsent | UpstreamFailure::Unserved) | None => status,
-    }
-}
-
-/// Returns the status for when no member is reachable. etcd clients recognize its text to mean that
-/// nothing was sent.
-pub fn unreachable() -> Status {
-    Status::unavailable("there is no connection available: no member of the cluster can be reached")
-}
-
-fn has_cause<E: Error + 'static>(status: &Status) -> bool {
-    cause_of::<E>(status).is_some()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
