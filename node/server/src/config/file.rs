@@ -211,7 +211,7 @@ fn add_keys(
         let path = entry.path();
         match node {
             Node::Text(text) => entry.value = Some(text),
-            Node::List(_) if is_section(&path) => {
+            Node::List(items) if is_section(&path) || lists_members_as_mappings(&path, &items) => {
                 return Err(format!(
                     "line {line}: {path} must be a mapping, with no dashes before its keys"
                 ));
@@ -233,6 +233,10 @@ fn add_keys(
         entries.push(entry);
     }
     Ok(())
+}
+
+fn lists_members_as_mappings(path: &str, items: &[Node]) -> bool {
+    path.eq_ignore_ascii_case(INITIAL_CLUSTER) && items.iter().any(|it| matches!(it, Node::Map(_)))
 }
 
 /// Converts a mapping from names to one URL or a list of them into `name=url,..`.
@@ -397,6 +401,8 @@ mod tests {
             let error = words(&text).unwrap_err();
             assert!(error.contains("line 2: initial-cluster must map each name"), "{error}");
         }
+        let error = words("initial-cluster:\n- a: u\n- b: v").unwrap_err();
+        assert!(error.contains("initial-cluster must be a mapping, with no dashes"), "{error}");
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "listen-peer-urls:\n  a: secret\n  b: {c: d}").unwrap();
         let (args, notices) = read(file.path(), &super::super::command()).unwrap();
