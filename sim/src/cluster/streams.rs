@@ -7,7 +7,7 @@ use prost::Message as _;
 use quorate_core::api::diagnosispb::Observation;
 use quorate_core::link::Beat;
 use quorate_core::link::bulk::{
-    Ack, BulkFrame, Channel, FRAGMENT_OVERHEAD, Fragment, Position, is_bulk,
+    Ack, BulkFrame, Channel, FRAGMENT_OVERHEAD, Fragment, Position, Uplink, is_bulk,
 };
 use quorate_core::member::DiskReport;
 use quorate_core::raft::{Envelope, Message};
@@ -115,9 +115,10 @@ pub fn tick(cluster: &mut Cluster, member: usize) {
     let now = local_time(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return };
     let mut frames = Vec::new();
+    let uplink = Uplink::of(running.peer_links.values().map(|link| link.channel.uplink()));
     for (peer, link) in &mut running.peer_links {
+        let status = link.channel.tick_on(uplink, now);
         frames.extend(std::iter::from_fn(|| link.route.zip(next_frame(&mut link.channel, now))));
-        let status = link.channel.tick(now);
         running.consensus.report_channel(id(*peer), status);
         running.observing.iter_mut().for_each(|it| it.observer.on_channel(id(*peer), status));
     }

@@ -28,6 +28,8 @@ use core::time::Duration;
 
 use quorate_raft::Transit;
 
+#[doc(hidden)]
+pub use self::other_traffic::Uplink;
 use self::queue::Queue;
 use self::reassembly::Reassembly;
 pub use self::reassembly::{MAX_MESSAGE_BYTES, Oversized};
@@ -229,6 +231,21 @@ impl Channel {
 
     /// Gives up on a peer that has made no progress, and returns the status. Call it every tick.
     pub fn tick(&mut self, now: Duration) -> ChannelStatus {
+        self.tick_on(self.uplink(), now)
+    }
+
+    /// Returns what the member's other channels need to know about this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uplink(&self) -> Uplink {
+        if self.is_connected { self.window.uplink() } else { Uplink::default() }
+    }
+
+    /// Like [`Self::tick`], for one of several channels. `uplink` combines their states before any
+    /// of them gets this tick.
+    #[doc(hidden)]
+    pub fn tick_on(&mut self, uplink: Uplink, now: Duration) -> ChannelStatus {
+        self.window.tick(uplink, now);
         let status = ChannelStatus {
             is_connected: self.is_connected,
             is_older: self.is_connected && self.process.is_none(),

@@ -10,8 +10,10 @@
 //!   or the last result is old ------------^
 //! ```
 //! A drain keeps nearly a base round trip of data in flight, so it costs little.
-//! Repeated drains start at multiples of a period on the member's clock. So its channels that share
-//! a link drain together, and recognize each other's queues.
+//!
+//! A member's channels may share its [`Uplink`], and must not take each other's queues for other
+//! traffic. So all that have a queue drain together. Repeated drains start at multiples of a period
+//! on the member's clock, so that one serves them all.
 
 use core::time::Duration;
 
@@ -24,6 +26,29 @@ const PROBE_DOUBLINGS: u32 = 4;
 /// At a fair share, a router's queue is twice as long as the other traffic's part of it. That part
 /// is also measured at any point between two of its backoffs.
 const QUEUE_PER_OTHERS_PART: u32 = 3;
+
+/// The state of some channels of one member.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Uplink {
+    /// One has data in flight, or soon will.
+    is_busy: bool,
+    /// How many have measured that their data waits in a queue.
+    queues: usize,
+    /// One waits until none has.
+    is_awaited: bool,
+}
+
+impl Uplink {
+    /// Combines the states of all channels.
+    pub fn of(channels: impl IntoIterator<Item = Self>) -> Self {
+        channels.into_iter().fold(Self::default(), |all, channel| Self {
+            is_busy: all.is_busy || channel.is_busy,
+            queues: all.queues + channel.queues,
+            is_awaited: all.is_awaited || channel.is_awaited,
+        })
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct OtherTraffic {
@@ -39,6 +64,10 @@ pub(super) struct OtherTraffic {
     drains: u32,
     next_probe: Duration,
     drain: Option<Drain>,
+    /// The latest sample and its time, unless the channel has stalled since.
+    latest: Option<(Sample, Duration)>,
+    /// The uplink at the last tick, without this channel's queue.
+    uplink: Uplink,
 }
 
 #[derive(Debug)]
@@ -47,9 +76,28 @@ struct Drain {
     target: usize,
     /// Each acknowledgment prompts a request, to sample the delay as it falls.
     is_request_due: bool,
-    /// The request that was sent at the target. Data flows again after it.
-    last_request: Option<u64>,
+    phase: Phase,
+    /// When it stops waiting for other channels, whose links may be separate and much slower.
+    deadline: Duration,
     shortest: Delay,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    /// This channel is above its target, or another one has a queue.
+    Waiting,
+    /// The next request meets none of our data.
+    Empty,
+    /// That request is sent. Data waits for a tick, to follow the requests of the other channels.
+    Requested(u64),
+    Resumed(u64),
+}
+
+impl Drain {
+    fn new(sample: Sample, deadline: Duration) -> Self {
+        let (target, shortest) = (sample.drain_target, sample.delay);
+        Self { target, is_request_due: true, phase: Phase::Waiting, deadline, shortest }
+    }
 }
 
 /// What an acknowledgment has shown.
@@ -61,6 +109,8 @@ pub(super) struct Sample {
     pub path: Duration,
     /// Slightly fewer bytes than the link carries in that time, so a base that is too long falls.
     pub drain_target: usize,
+    /// Whether the queue is long enough to matter to the member's other channels.
+    pub has_queue: bool,
     /// The size of the window after this acknowledgment.
     pub window: usize,
     /// Whether the queue keeps the window from doubling.
@@ -101,24 +151,81 @@ impl OtherTraffic {
     }
 
     pub fn pauses_data(&self) -> bool {
-        self.drain.as_ref().is_some_and(|drain| drain.last_request.is_none())
+        self.drain.as_ref().is_some_and(|drain| !matches!(drain.phase, Phase::Resumed(_)))
     }
 
     pub fn needs_request(&self) -> bool {
-        self.pauses_data() && self.drain.as_ref().is_some_and(|drain| drain.is_request_due)
+        self.drain.as_ref().is_some_and(|drain| match drain.phase {
+            Phase::Waiting => drain.is_request_due,
+            Phase::Empty => true,
+            Phase::Requested(_) | Phase::Resumed(_) => false,
+        })
     }
 
-    pub fn on_request(&mut self, id: u64, in_flight: usize) {
-        if let Some(drain) = &mut self.drain
-            && drain.last_request.is_none()
-        {
+    pub fn on_request(&mut self, id: u64) {
+        if let Some(drain) = &mut self.drain {
             drain.is_request_due = false;
-            drain.last_request = (in_flight <= drain.target).then_some(id);
+            if drain.phase == Phase::Empty {
+                drain.phase = Phase::Requested(id);
+            }
+        }
+    }
+
+    /// Whether none of the member's other channels has a queue.
+    pub fn is_alone(&self) -> bool {
+        self.uplink.queues == 0
+    }
+
+    pub fn is_uplink_idle(&self) -> bool {
+        !self.uplink.is_busy
+    }
+
+    /// Whether a drain awaits its last request.
+    pub fn is_drained(&self) -> bool {
+        self.drain.as_ref().is_some_and(|drain| drain.phase == Phase::Empty)
+    }
+
+    /// Returns this channel's part of the uplink's state.
+    pub fn uplink(&self, in_flight: usize, is_busy: bool) -> Uplink {
+        let queues = usize::from(self.has_queue(in_flight));
+        // A stalled channel makes no other one join or wait.
+        let is_awaited = self.latest.is_some() && self.waiting().is_some();
+        Uplink { is_busy, queues, is_awaited }
+    }
+
+    fn waiting(&self) -> Option<&Drain> {
+        self.drain.as_ref().filter(|drain| drain.phase == Phase::Waiting)
+    }
+
+    fn has_queue(&self, in_flight: usize) -> bool {
+        self.latest.is_some_and(|(sample, _)| match self.waiting() {
+            Some(drain) => in_flight > drain.target,
+            None => sample.has_queue && in_flight > sample.drain_target,
+        })
+    }
+
+    /// Joins the drain of another channel, or advances its own.
+    pub fn tick(&mut self, uplink: Uplink, in_flight: usize, now: Duration) {
+        let has_queue = self.has_queue(in_flight);
+        let queues = uplink.queues.saturating_sub(usize::from(has_queue));
+        self.uplink = Uplink { queues, ..uplink };
+        self.latest.take_if(|(_, at)| now > *at + self.election_timeout / 2);
+        if uplink.is_awaited && has_queue && !self.pauses_data() {
+            self.drain =
+                self.latest.map(|(sample, _)| Drain::new(sample, now + self.election_timeout));
+        } else if let Some(drain) = &mut self.drain {
+            let may_proceed = uplink.queues == 0 || now >= drain.deadline;
+            drain.phase = match drain.phase {
+                Phase::Waiting if in_flight <= drain.target && may_proceed => Phase::Empty,
+                Phase::Requested(id) => Phase::Resumed(id),
+                phase @ (Phase::Waiting | Phase::Empty | Phase::Resumed(_)) => phase,
+            };
         }
     }
 
     /// Continues a drain, or starts one whose result can change the allowance.
     pub fn on_sample(&mut self, sample: Sample, now: Duration) {
+        self.latest = Some((sample, now));
         self.largest_window = self.largest_window.max(sample.window);
         let Some(drain) = &mut self.drain else {
             let has_yielded = 3 * sample.window <= 2 * self.largest_window;
@@ -131,16 +238,16 @@ impl OtherTraffic {
                 || (is_probe_due && room > self.election_timeout / 16);
             let may_fall = sample.uses_allowance && now >= self.next_drain;
             if may_rise || may_fall {
-                let (target, shortest) = (sample.drain_target, sample.delay);
-                self.drain =
-                    Some(Drain { target, is_request_due: true, last_request: None, shortest });
+                self.drain = Some(Drain::new(sample, now + self.election_timeout));
             }
             return;
         };
         drain.is_request_due = true;
         drain.target = drain.target.min(sample.drain_target);
         drain.shortest = drain.shortest.min(sample.delay);
-        if drain.last_request.is_some_and(|last| sample.request >= last) {
+        if let Phase::Resumed(last) = drain.phase
+            && sample.request >= last
+        {
             let shortest = drain.shortest;
             (self.drain, self.largest_window) = (None, sample.window);
             self.next_probe = next_multiple(now, self.election_timeout * (1 << self.drains));

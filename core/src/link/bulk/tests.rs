@@ -51,23 +51,41 @@ fn drain(sender: &mut Channel, now: Duration) -> Vec<Envelope> {
 /// Keeps a link busy for 30 s from `start`. Returns the percentage of its capacity that carried
 /// data, the longest wait of a heartbeat, and that wait at the end.
 fn saturate(channel: &mut Channel, start: u32, kbit: u32, rtt: u32) -> (usize, Duration, Duration) {
+    share(core::slice::from_mut(channel), start, kbit, rtt, 0)
+}
+
+/// Like [`saturate`], for channels on one link. Each gets its data `delay` ms after the previous one.
+fn share(
+    channels: &mut [Channel],
+    start: u32,
+    kbit: u32,
+    rtt: u32,
+    delay: u32,
+) -> (usize, Duration, Duration) {
     let message = in_term(1, Message::Returned { term: Term(1), command: vec![0; 1 << 20].into() });
-    let (mut acks, mut busy, mut sent, mut longest) = (VecDeque::new(), START, 0, START);
+    let mut acks = vec![VecDeque::new(); channels.len()];
+    let (mut busy, mut sent, mut longest) = (START, 0, START);
     let end = MILLI * (start + 30_000);
-    for now in (start..start + 30_000).map(|millis| MILLI * millis) {
-        while channel.push(message.clone(), now) {}
-        while let Some((_, ack)) = acks.pop_front_if(|(at, _)| *at <= now) {
-            channel.on_ack(ack, now);
-        }
+    for millis in start..start + 30_000 {
+        let (now, uplink) = (MILLI * millis, Uplink::of(channels.iter().map(Channel::uplink)));
         busy = busy.max(now);
-        while let Some(frame) = channel.next_frame(now) {
-            match frame {
-                BulkFrame::AckRequest(id) => {
-                    acks.push_back((busy + MILLI * rtt, Ack::new(id, busy + MILLI * rtt / 2)));
-                }
-                BulkFrame::Fragment(Fragment { bytes, .. }) => {
-                    busy += MILLI * 8 * (bytes.len() + FRAGMENT_OVERHEAD) as u32 / kbit;
-                    sent += bytes.len();
+        for (at, (channel, acks)) in (0..).zip(channels.iter_mut().zip(&mut acks)) {
+            while millis >= start + at * delay && channel.push(message.clone(), now) {}
+            while let Some((_, ack)) = acks.pop_front_if(|(due, _)| *due <= now) {
+                channel.on_ack(ack, now);
+            }
+            if millis % 10 == 0 {
+                channel.tick_on(uplink, now);
+            }
+            while let Some(frame) = channel.next_frame(now) {
+                match frame {
+                    BulkFrame::AckRequest(id) => {
+                        acks.push_back((busy + MILLI * rtt, Ack::new(id, busy + MILLI * rtt / 2)));
+                    }
+                    BulkFrame::Fragment(Fragment { bytes, .. }) => {
+                        busy += MILLI * 8 * (bytes.len() + FRAGMENT_OVERHEAD) as u32 / kbit;
+                        sent += bytes.len();
+                    }
                 }
             }
         }
@@ -83,6 +101,20 @@ fn the_window_fills_any_link_and_keeps_its_queue_short() {
             let result @ (used, longest, last) = saturate(&mut connected(), 0, kbit, rtt);
             let is_good = used >= 80 && longest < MILLI * 520 && last < MILLI * 330;
             assert!(is_good, "{kbit} kbit/s, {rtt} ms: {result:?}");
+        }
+    }
+}
+
+#[test]
+fn channels_that_share_a_link_keep_its_queue_short() {
+    for count in [2, 4] {
+        for kbit in [1000, 4000, 20_000] {
+            for (rtt, delay) in [(1, 0), (30, 0), (30, 3300), (200, 0), (200, 1700)] {
+                let mut channels: Vec<_> = (0..count).map(|_| connected()).collect();
+                let result @ (used, longest, last) = share(&mut channels, 0, kbit, rtt, delay);
+                let is_good = used >= 80 && longest < MILLI * 520 && last < MILLI * 330;
+                assert!(is_good, "{count} on {kbit} kbit/s, {rtt} ms, {delay} ms: {result:?}");
+            }
         }
     }
 }

@@ -21,7 +21,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::other_traffic::{OtherTraffic, Sample};
+use super::other_traffic::{OtherTraffic, Sample, Uplink};
 use super::{Ack, Position};
 
 /// Sizes in segments. An idle window stays just below TCP's initial one.
@@ -43,6 +43,8 @@ pub(super) struct Window {
     /// The latest measurement, until it is reported.
     pub round_trip: Option<Duration>,
     base_delay: Delay,
+    /// Whether the base was measured on this connection.
+    has_base: bool,
     others: OtherTraffic,
     /// The queue that is tolerated because of them.
     allowance: Duration,
@@ -70,6 +72,8 @@ struct Request {
     bytes: usize,
     in_flight: usize,
     measures_base: bool,
+    /// Whether no data of this member was ahead of it.
+    measures_others: bool,
 }
 
 /// A one-way delay in microseconds, plus the difference between the two clocks.
@@ -111,6 +115,7 @@ impl Window {
         self.size = self.size.min(IDLE_WINDOW * self.segment);
         (self.in_flight, self.unrequested, self.delivered, self.period_end) = (0, 0, 0, now);
         self.requests.clear();
+        self.has_base = false;
         // The peer may have restarted with another clock.
         self.others = OtherTraffic::new(self.election_timeout);
         (self.allowance, self.excess_since) = (Duration::ZERO, None);
@@ -156,19 +161,25 @@ impl Window {
             // The last fragment can exceed the window.
             let is_minimal = self.in_flight <= 2 * MIN_WINDOW * self.segment
                 && self.size == MIN_WINDOW * self.segment;
+            let measures_base = if self.others.is_draining() {
+                is_minimal && self.others.is_drained()
+            } else {
+                (self.requests.is_empty() || is_minimal)
+                    && (self.others.is_alone() || !self.has_base)
+            };
             self.requests.push_back(Request {
                 id: self.last_request,
                 position,
                 sent_at: now,
                 bytes: 0,
                 in_flight: self.in_flight,
-                measures_base: (self.requests.is_empty() || is_minimal)
-                    && !self.others.is_draining(),
+                measures_base,
+                measures_others: measures_base && !self.is_busy() && self.others.is_uplink_idle(),
             });
         }
         let request = self.requests.back_mut()?;
         request.bytes += core::mem::take(&mut self.unrequested);
-        self.others.on_request(request.id, self.in_flight);
+        self.others.on_request(request.id);
         Some(request.id)
     }
 
@@ -188,7 +199,8 @@ impl Window {
         if request.measures_base || delay < self.base_delay {
             self.base_delay = delay;
         }
-        if request.measures_base && request.in_flight < self.segment / 2 {
+        self.has_base |= request.measures_base;
+        if request.measures_others {
             self.others.record(delay, now);
         }
         let flight = Flight { bytes: request.in_flight, rtt: rtt.max(Duration::from_micros(1)) };
@@ -201,6 +213,7 @@ impl Window {
             delay,
             path,
             drain_target: flight.carried_in(path.saturating_sub(self.max_queue()).max(path / 2)),
+            has_queue: queue > self.max_queue() / 4,
             window: self.size,
             is_held_back: !self.is_nearly_empty(queue),
             allowance: self.allowance,
@@ -238,6 +251,18 @@ impl Window {
 
     fn is_nearly_empty(&self, queue: Duration) -> bool {
         queue <= self.allowance + self.max_queue() / 2
+    }
+
+    pub fn uplink(&self) -> Uplink {
+        self.others.uplink(self.in_flight, self.is_busy())
+    }
+
+    fn is_busy(&self) -> bool {
+        self.in_flight >= self.segment / 2 || self.others.is_draining()
+    }
+
+    pub fn tick(&mut self, uplink: Uplink, now: Duration) {
+        self.others.tick(uplink, self.in_flight, now);
     }
 
     /// Shrinks a window of which less than half was used in the last period.

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use quorate_core::api::diagnosispb::Observation;
 use quorate_core::diagnosis::Observer;
 use quorate_core::link::DISK_REPORTS;
-use quorate_core::link::bulk::{Ack, ChannelStatus, Fragment, Oversized};
+use quorate_core::link::bulk::{Ack, ChannelStatus, Fragment, Oversized, Uplink};
 use quorate_core::member::DiskReport;
 use quorate_core::raft::Envelope;
 use quorate_core::types::NodeId;
@@ -92,6 +92,11 @@ impl Peers {
                 link.send(envelopes.extract_if(.., |envelope| envelope.to == *peer));
             }
         }
+    }
+
+    /// Returns the combined state of the bulk channels.
+    pub fn uplink(&self) -> Uplink {
+        Uplink::of(self.links().values().map(|link| link.lock().channel.uplink()))
     }
 
     /// Returns a peer's URLs, or `None` if it is unknown.
@@ -175,14 +180,14 @@ impl Link {
     }
 
     /// Advances the channel's timers, and returns its status for consensus.
-    pub fn tick(&self, observer: &mut Observer) -> ChannelStatus {
+    pub fn tick(&self, uplink: Uplink, observer: &mut Observer) -> ChannelStatus {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
+        let status = outbound.channel.tick_on(uplink, now);
         outbound.send([], &self.metrics.sent, now);
         // The followers of early releases send each other nothing.
         if outbound.route().is_some_and(|route| route.framing.0 < DISK_REPORTS) {
             observer.on_contact(self.peer);
         }
-        let status = outbound.channel.tick(now);
         observer.on_channel(self.peer, status);
         status
     }

@@ -211,8 +211,9 @@ impl Driver {
         }
         if let Some(ticks) = elapsed {
             self.disks.tick(member, &mut self.consensus, &mut self.observer, &self.peers, ticks);
+            let uplink = self.peers.uplink();
             for (peer, link) in &*self.peers.links() {
-                self.consensus.report_channel(*peer, link.tick(&mut self.observer));
+                self.consensus.report_channel(*peer, link.tick(uplink, &mut self.observer));
             }
         }
         log_inputs(&inputs);
