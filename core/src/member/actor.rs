@@ -21,6 +21,7 @@ use crate::raft::{self, Entry, Envelope, View};
 use crate::request::RequestOutcome;
 use crate::router::DiskSpace;
 use crate::snap::Order;
+use crate::startup::Standing;
 use crate::store::Store;
 use crate::types::{LogId, NodeId, RequestId, Ticks};
 use crate::wal::Write;
@@ -78,6 +79,15 @@ impl Consensus {
     #[doc(hidden)]
     pub fn take_contradiction(&mut self) -> Option<Contradiction> {
         self.check.as_mut()?.warning.take()
+    }
+
+    /// Returns what the driver [passes](crate::startup::Admission::set_standing) to the handshake.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        let standing =
+            |check: &DivergenceCheck| check.standing(self.member.raft_node(), self.member.now);
+        self.check.as_ref().map(standing).unwrap_or_default()
     }
 
     /// Consumes all inputs, in order, and returns their outputs together.

@@ -22,10 +22,8 @@ use core::fmt;
 use quorate_raft::Log;
 
 use crate::raft::{Entry, Envelope, Message, Node};
+use crate::startup::{Leadership, PROOF_TIMEOUTS, Standing};
 use crate::types::{Index, LogId, NodeId, Term, Ticks};
-
-/// The election timeouts after which an ignored leader must have a quorum without us.
-const PROOF_TIMEOUTS: u64 = 4;
 
 /// A message that Raft's rules cannot explain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -140,6 +138,15 @@ impl DivergenceCheck {
             Verdict::QuestionLeader => self.question(node, envelope, now),
         }
         false
+    }
+
+    pub fn standing(&self, node: &Node, now: Ticks) -> Standing {
+        let leads_others = node.is_leader() && node.membership().voters.len() > 1;
+        let timeouts = now.0 / node.config().election_timeout.0;
+        Standing {
+            is_starting: node.log().commit_index() <= self.committed_at_start.index,
+            leadership: leads_others.then_some(Leadership { term: node.current_term(), timeouts }),
+        }
     }
 
     fn question(&mut self, node: &Node, envelope: &Envelope, now: Ticks) {

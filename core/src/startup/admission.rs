@@ -12,17 +12,18 @@
 //! Invariants:
 //! - The driver executes [`Admission::take_writes`] before it acts on any result.
 //! - Only recorded evidence rejects a member, and one peer's evidence does so only if it outweighs
-//!   the evidence against that peer.
+//!   the evidence against that peer, and the member's [standing](super::standing) yields to it.
 //! - A failed handshake records nothing about the peer.
 //! - The driver screens each message first, and does not pass on one that is deferred.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::handshake::{Evidence, Hello};
+use super::handshake::{Evidence, Hello, Weight};
+use super::standing::LeaderCheck;
 use super::{
     Deferral, Input, Introduction, JoinReply, Newcomer, Output, PeerProcesses, Refusal, Rejection,
-    Roster, Started, Status, Verdict, force, members,
+    Roster, Standing, Started, Status, Verdict, force, members,
 };
 use crate::link::TimeoutScale;
 use crate::planted::Bug;
@@ -58,7 +59,8 @@ pub enum HandshakeError {
     PeerStale(Refusal),
     /// This member is stale, and is now [`AdmissionState::Rejected`].
     Stale(Refusal),
-    /// The peer objects to this member, but may itself be from an earlier cluster with the same IDs.
+    /// The peer objects to this member, but may itself be from an earlier cluster with the same IDs,
+    /// or from another point in time than the members that serve.
     Disputed,
 }
 
@@ -80,6 +82,9 @@ pub struct Admission {
     has_data: bool,
     /// The members that dispute this directory; `None` once any peer has accepted it.
     objectors: Option<BTreeSet<NodeId>>,
+    /// `None` until the driver runs consensus.
+    standing: Option<Standing>,
+    leaders: LeaderCheck,
 }
 
 impl Admission {
@@ -114,6 +119,8 @@ impl Admission {
             cut_off: started.cut_off.clone(),
             has_data: force::has_data(&started.wal),
             objectors: Some(BTreeSet::new()),
+            standing: None,
+            leaders: LeaderCheck::new(started),
         }
     }
 
@@ -127,6 +134,12 @@ impl Admission {
         }
         self.newcomer.iter_mut().for_each(|newcomer| newcomer.set_timeouts(scale));
         self
+    }
+
+    /// Updates what consensus has shown. Call it before each step of a handshake.
+    #[doc(hidden)]
+    pub fn set_standing(&mut self, standing: Standing) {
+        self.standing = Some(standing);
     }
 
     /// Whether the member takes part.
@@ -266,6 +279,7 @@ impl Admission {
             listening: matches!(self.state, AdmissionState::Listening(_)),
             voters: store.configuration().all().collect(),
             cut_off: self.cut_off.clone(),
+            standing: self.standing.unwrap_or_default(),
         };
         Hello::new(Identity { member: peer, ..self.identity }, self.introduce(), evidence)
     }
@@ -282,6 +296,15 @@ impl Admission {
         } else {
             Err(self.misaddressed(&ours, theirs))
         };
+        let has_diverged = match outcome {
+            Ok(()) => ours.evidence.standing.is_starting && self.leaders.is_second_leader(theirs),
+            Err(HandshakeError::PeerStale(_)) => self.leaders.is_outvoted(&ours, theirs),
+            Err(_) => false,
+        };
+        if has_diverged {
+            self.on_divergence(peer);
+            return Err(HandshakeError::Stale(Refusal::Copy));
+        }
         if let Err(HandshakeError::Stale(reason)) = outcome {
             self.reject(Rejection::new(peer, reason));
         }
@@ -291,9 +314,11 @@ impl Admission {
     }
 
     /// Handles a rejection by a peer on an older release. It sends no evidence, so the member exits
-    /// without recording the rejection.
+    /// without recording the rejection, unless it leads others.
     pub fn on_refusal(&mut self, by: NodeId, reason: Refusal) {
-        self.state = AdmissionState::Rejected(Rejection::new(by, reason));
+        if self.standing.is_none_or(|standing| standing.leadership.is_none()) {
+            self.state = AdmissionState::Rejected(Rejection::new(by, reason));
+        }
     }
 
     /// Rejects this directory, because its Raft log contradicts that of `leader`.
@@ -333,9 +358,18 @@ impl Admission {
             (Some(us), Some(them)) if them.weight == us.weight => {
                 self.dispute(theirs.from.member, us.reason)
             }
+            (Some(us), _) if us.weight != Weight::Forced && self.outranks(ours, theirs) => {
+                HandshakeError::Disputed
+            }
             (Some(us), _) if self.trusts(ours, theirs, store) => HandshakeError::Stale(us.reason),
             (Some(_), _) => HandshakeError::Disputed,
         })
+    }
+
+    /// A sole voter has served without any quorum's confirmation, so its standing proves nothing.
+    fn outranks(&self, ours: &Hello, theirs: &Hello) -> bool {
+        ours.evidence.voters.len() > 1
+            && self.standing.is_some_and(|own| !own.yields_to(theirs.evidence.standing))
     }
 
     /// A leftover member of an earlier cluster with the same flags also knows another incarnation.

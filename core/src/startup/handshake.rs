@@ -15,7 +15,7 @@
 
 use alloc::collections::BTreeSet;
 
-use super::{Introduction, Known, PeerProcesses, Refusal, Status};
+use super::{Introduction, Known, PeerProcesses, Refusal, Standing, Status};
 use crate::types::NodeId;
 use crate::wal::Identity;
 
@@ -51,6 +51,9 @@ pub struct Evidence {
     pub voters: BTreeSet<NodeId>,
     /// The members that the sender removed with `--force-new-cluster`.
     pub cut_off: BTreeSet<NodeId>,
+    /// Whether the sender serves or leads.
+    #[doc(hidden)]
+    pub standing: Standing,
 }
 
 /// Evidence that a member must not take part.

@@ -51,6 +51,7 @@ mod recovery;
 mod report;
 mod roster;
 mod search;
+mod standing;
 mod wal_repair;
 
 use core::fmt;
@@ -72,6 +73,9 @@ pub use recovery::{check_consistency, start};
 pub use report::{ErrorKind, Notice, StartError};
 pub use roster::{Earlier, Introduction, Known, LogLost, Refusal, Rejection, Roster, Status};
 pub use search::{RunningCluster, Search, SearchStep};
+pub(crate) use standing::PROOF_TIMEOUTS;
+#[doc(hidden)]
+pub use standing::{Leadership, Standing};
 
 pub use crate::compat::renamed::startup::*;
 

@@ -309,6 +309,15 @@ async fn an_unfinished_restore_is_repeated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_ahead_of_restored_peers_exits_and_its_writes_can_be_saved() {
+    check_later_copy_exits(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_peers_keep_serving_although_a_later_copy_has_seen_them_restart() {
+    check_later_copy_exits(2).await;
+}
+
+async fn check_later_copy_exits(restarts: usize) {
     let mut members = with_key(started(&[])).await;
     let copies = [0, 1].map(|at| {
         let copy = members[at].data.with_extension("copy");
@@ -317,6 +326,11 @@ async fn a_member_that_is_ahead_of_restored_peers_exits_and_its_writes_can_be_sa
         members[at].signal("CONT");
         copy
     });
+    for at in 0..restarts {
+        members[at].stop("TERM");
+        members[at].run();
+        recorded(&members);
+    }
     let (id, client) = (id_of(&members[2]).await, members[2].client().await);
     for n in 0..20 {
         put_with_retry(&client, &format!("order/{n}"), "paid").await;

@@ -316,12 +316,15 @@ impl Host {
 impl Process {
     /// What a handshake needs, once the planner is done.
     pub fn admission(&mut self) -> Option<(&mut Admission, &Store)> {
-        let store = match &self.stage {
-            Stage::Starting(_) => return None,
-            Stage::Waiting(started) => &started.store,
-            Stage::Running(running) => &running.store,
-        };
-        Some((self.admission.as_mut()?, store))
+        let admission = self.admission.as_mut()?;
+        match &self.stage {
+            Stage::Starting(_) => None,
+            Stage::Waiting(started) => Some((admission, &started.store)),
+            Stage::Running(running) => {
+                admission.set_standing(running.consensus.standing());
+                Some((admission, &running.store))
+            }
+        }
     }
 
     pub fn running(&mut self) -> Option<&mut Running> {

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::raft::View;
+use quorate_core::startup::Standing;
 use quorate_core::types::{NodeId, Term};
 use tokio::sync::watch;
 
@@ -20,15 +21,22 @@ pub struct MemberStatus {
     leader_changes: AtomicU64,
     /// When the current leader became known, or the last one was lost.
     since: Mutex<Instant>,
+    /// For handshakes. It is updated once per tick.
+    standing: Mutex<Standing>,
 }
 
 impl MemberStatus {
-    pub fn new(view: View) -> Self {
+    pub fn new(view: View, standing: Standing) -> Self {
         let (leader, _) = watch::channel(view.leader);
         let term = AtomicU64::new(view.term.0);
         let since = Mutex::new(Instant::now());
         let (alone, leader_changes) = (AtomicBool::new(view.alone), AtomicU64::new(0));
-        Self { term, alone, view: Mutex::new(view), leader, leader_changes, since }
+        let (view, standing) = (Mutex::new(view), Mutex::new(standing));
+        Self { term, alone, view, leader, leader_changes, since, standing }
+    }
+
+    pub fn standing(&self) -> MutexGuard<'_, Standing> {
+        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Publishes a new status, and logs stalls and leader changes.

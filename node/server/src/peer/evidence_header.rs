@@ -1,15 +1,15 @@
 //! The handshake header that carries what a member has recorded about its peer.
 //!
 //! ```text
-//!   quorate-evidence: voters=8e9e.91bc cut-off= known=5f3a.7.91c0 joined published
+//!   quorate-evidence: voters=8e9e.91bc cut-off= known=5f3a.7.91c0 leads=4.120 joined published
 //! ```
 //! Older releases neither send nor read it. Unknown words are ignored.
 
 use std::collections::BTreeSet;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use quorate_core::startup::{Evidence, Known};
-use quorate_core::types::NodeId;
+use quorate_core::startup::{Evidence, Known, Leadership};
+use quorate_core::types::{NodeId, Term};
 
 use super::directory_headers::{format_start, parse_start};
 use super::handshake::{PeerRejection, malformed};
@@ -25,6 +25,9 @@ pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
     };
     let mut text = format!("voters={} cut-off={}", ids(&evidence.voters), ids(&evidence.cut_off));
     text.extend(evidence.known.map(|known| format!(" known={}", format_start(known.start))));
+    if let Some(Leadership { term, timeouts }) = evidence.standing.leadership {
+        text.push_str(&format!(" leads={}.{timeouts}", term.0));
+    }
     let flags = [
         (" joined", evidence.known.is_some_and(|known| known.joined)),
         (" connected", evidence.connected),
@@ -32,6 +35,7 @@ pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
         (" removed", evidence.removed),
         (" listening", evidence.listening),
         (" sole-voter", evidence.sole_voter),
+        (" starting", evidence.standing.is_starting),
     ];
     text.extend(flags.into_iter().filter_map(|(word, is_set)| is_set.then_some(word)));
     // Printable ASCII is always valid in a header.
@@ -66,6 +70,12 @@ fn parse(text: &str) -> Option<Evidence> {
             ("removed", _) => evidence.removed = true,
             ("listening", _) => evidence.listening = true,
             ("sole-voter", _) => evidence.sole_voter = true,
+            ("starting", _) => evidence.standing.is_starting = true,
+            ("leads", leadership) => {
+                let (term, timeouts) = leadership.split_once('.')?;
+                let (term, timeouts) = (Term(term.parse().ok()?), timeouts.parse().ok()?);
+                evidence.standing.leadership = Some(Leadership { term, timeouts });
+            }
             _ => {}
         }
     }
@@ -81,6 +91,7 @@ mod tests {
         for text in [
             "voters= cut-off=",
             "voters=1.ff cut-off=3 known=a.2.b removed",
+            "voters=1.2 cut-off= leads=12.340 starting",
             "voters=1 cut-off= known=a.2.b joined connected published listening sole-voter",
         ] {
             let mut headers = HeaderMap::new();
@@ -92,7 +103,7 @@ mod tests {
 
     #[test]
     fn malformed_evidence_is_an_error() {
-        for text in ["voters=x", "known=1.2", "joined", "cut-off=1..2"] {
+        for text in ["voters=x", "known=1.2", "joined", "cut-off=1..2", "leads=1"] {
             assert_eq!(parse(text), None, "{text}");
         }
     }

@@ -11,7 +11,7 @@ use crate::member::Member;
 
 /// Adds this member's half of the check to a request or a response.
 pub fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
-    let hello = member.directory.with(|admission| admission.hello(peer, &member.store()));
+    let hello = with_standing(member, |admission| admission.hello(peer, &member.store()));
     let hello = hello.with_connection(&member.directory.processes());
     directory_headers::write(&hello.from, headers);
     evidence_header::write(&hello.evidence, headers);
@@ -36,7 +36,7 @@ pub fn screen(member: &Member, hello: Option<&Hello>) -> Result<(), Deferral> {
 /// Evaluates the peer's half.
 pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), PeerRejection> {
     let Some(hello) = hello else { return Ok(()) };
-    let outcome = member.directory.with(|admission| admission.on_hello(hello, &member.store()));
+    let outcome = with_standing(member, |admission| admission.on_hello(hello, &member.store()));
     let peer = hello.from.member;
     let own = member.identity.member;
     outcome.map_err(|error| match error {
@@ -47,8 +47,9 @@ pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), PeerRejection
         HandshakeError::WrongRecipient => forbid(format!("{peer} is not a peer in this cluster")),
         HandshakeError::Stale(_) => forbid(format!("member {own} was rejected and is exiting")),
         HandshakeError::Disputed => forbid(format!(
-            "the data directories of members {own} and {peer} are from different clusters with \
-             the same ID: stop the member whose directory is left over from the earlier cluster"
+            "the data directories of members {own} and {peer} contradict each other: stop the \
+             member whose directory is left over from an earlier cluster with the same ID, or was \
+             restored from another point in time than those of the members that serve"
         )),
     })
 }
@@ -67,7 +68,7 @@ pub fn check_response(
     if let (Some(reason), None) =
         (directory_headers::read_rejection(headers), evidence_header::read(headers)?)
     {
-        member.directory.with(|admission| admission.on_refusal(peer, reason));
+        with_standing(member, |admission| admission.on_refusal(peer, reason));
     }
     check(member, hello.as_ref())
 }
@@ -78,4 +79,12 @@ pub fn not_joined(member: NodeId) -> PeerRejection {
         StatusCode::SERVICE_UNAVAILABLE,
         format!("member {member} has not joined its cluster yet"),
     )
+}
+
+fn with_standing<T>(member: &Member, call: impl FnOnce(&mut Admission) -> T) -> T {
+    let standing = *member.status.standing();
+    member.directory.with(|admission| {
+        admission.set_standing(standing);
+        call(admission)
+    })
 }

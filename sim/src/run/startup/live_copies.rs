@@ -1,11 +1,13 @@
 //! Puts back copies of data directories that were taken while their members ran.
 //!
-//! No handshake detects those, and they fork the history. No member may abort, and one that keeps
+//! Their peers accept them, and they fork the history. No member may abort, and one that keeps
 //! running must follow the leader. Startup plans cannot express this, because nothing
 //! predicts which members survive.
 
 use quorate_core::api::etcdserverpb::PutRequest;
+use quorate_core::api::wire::MemberChange;
 use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::member_change::Change;
 use quorate_core::raft::RoleKind;
 use quorate_core::random::Random;
 
@@ -53,19 +55,28 @@ fn exited(cluster: &Cluster) -> Vec<usize> {
     (0..MEMBERS).filter(has_diverged).collect()
 }
 
-/// Restores all members, of which `late` was copied that many `elections` after the others. Starts
-/// the others, and returns once they have a leader.
-fn restored_quorum(seed: u64, elections: usize, kept_tail: u64) -> (Cluster, usize) {
-    let (mut cluster, mut random) = (bootstrapped(seed, kept_tail), Random::new(seed));
-    let late = random.below(MEMBERS as u64) as usize;
-    let mut copies: Vec<_> = cluster.machines.iter().map(|it| it.data.clone()).collect();
+/// Makes the members elect another leader.
+fn elect(cluster: &mut Cluster, elections: usize) {
     for _ in 0..elections {
         cluster.pass(80).unwrap();
-        let isolated = leader(&cluster).unwrap();
+        let isolated = leader(cluster).unwrap();
         cluster.machines[isolated].partitioned = true;
         cluster.pass(80).unwrap();
         cluster.machines[isolated].partitioned = false;
     }
+}
+
+/// Restores all members, of which `late` was copied only after the events `between`. Starts the
+/// others, and returns once they have a leader.
+fn restored_quorum(
+    seed: u64,
+    kept_tail: u64,
+    between: impl FnOnce(&mut Cluster, usize),
+) -> (Cluster, usize) {
+    let (mut cluster, mut random) = (bootstrapped(seed, kept_tail), Random::new(seed));
+    let late = random.below(MEMBERS as u64) as usize;
+    let mut copies: Vec<_> = cluster.machines.iter().map(|it| it.data.clone()).collect();
+    between(&mut cluster, late);
     cluster.pass(BACKEND_LAG + 30 + random.below(30)).unwrap();
     copies[late] = cluster.machines[late].data.clone();
     for (at, copy) in copies.into_iter().enumerate().take(MEMBERS) {
@@ -86,6 +97,8 @@ fn assert_only_exit(cluster: &mut Cluster, late: usize, seed: u64) {
     cluster.pass(400).unwrap();
     assert_eq!(exited(cluster), [late], "seed {seed}");
     assert!(leader(cluster).is_some(), "seed {seed}");
+    let running = cluster.machines.iter().filter_map(|machine| machine.member());
+    assert_eq!(running.count(), MEMBERS - 1, "seed {seed}");
     check_stays_rejected(cluster, late).unwrap();
 }
 
@@ -93,9 +106,52 @@ fn assert_only_exit(cluster: &mut Cluster, late: usize, seed: u64) {
 fn a_later_copy_exits_and_the_serving_members_do_not() {
     for seed in 0..60 {
         let (elections, kept_tail) = if seed % 3 == 0 { (5, SHORT_TAIL) } else { (0, LONG_TAIL) };
-        let (mut cluster, late) = restored_quorum(seed, elections, kept_tail);
+        let (mut cluster, late) = restored_quorum(seed, kept_tail, |it, _| elect(it, elections));
         // The others' log may be shorter or longer than the late member's by then.
         cluster.pass(5 + seed * 7 % 60).unwrap();
+        cluster.machines[late].start(Role::Outsider);
+        assert_only_exit(&mut cluster, late, seed);
+    }
+}
+
+#[test]
+fn a_later_copy_exits_even_if_it_has_seen_the_others_restart() {
+    for seed in 0..40 {
+        let (mut cluster, late) = restored_quorum(seed, LONG_TAIL, |cluster, late| {
+            for offset in 1..=1 + seed as usize % 2 {
+                cluster.machines[(late + offset) % MEMBERS].start(Role::Outsider);
+                cluster.pass(100).unwrap();
+            }
+        });
+        cluster.pass(20 + seed * 17 % 400).unwrap();
+        cluster.machines[late].start(Role::Outsider);
+        assert_only_exit(&mut cluster, late, seed);
+    }
+}
+
+#[test]
+fn a_later_copy_exits_even_if_it_has_removed_another_member() {
+    for seed in 0..30 {
+        let (mut cluster, late) = restored_quorum(seed, LONG_TAIL, |cluster, late| {
+            let removed = cluster.machines[(late + 1) % MEMBERS].member().unwrap().identity.member;
+            let change = Some(Change::Remove(removed.0));
+            let action = Action::MemberChange(MemberChange { change, ..Default::default() });
+            cluster.machines[late].member_mut().unwrap().propose(action);
+            cluster.pass(100).unwrap();
+            assert!(cluster.machines[late].member().unwrap().store.has_removed(removed));
+        });
+        cluster.pass(20 + seed * 17 % 400).unwrap();
+        cluster.machines[late].start(Role::Outsider);
+        assert_only_exit(&mut cluster, late, seed);
+    }
+}
+
+#[test]
+fn a_later_copy_exits_if_its_term_has_a_second_leader() {
+    for seed in 0..20 {
+        let (mut cluster, late) = restored_quorum(seed, LONG_TAIL, |it, _| elect(it, 1));
+        // The others' entries of that term now have all the IDs of the late member's.
+        cluster.pass(400).unwrap();
         cluster.machines[late].start(Role::Outsider);
         assert_only_exit(&mut cluster, late, seed);
     }
@@ -105,7 +161,7 @@ fn a_later_copy_exits_and_the_serving_members_do_not() {
 fn a_later_copy_exits_even_if_it_wins_an_election() {
     let mut wins = 0;
     for seed in 0..20 {
-        let (mut cluster, late) = restored_quorum(seed, 5, LONG_TAIL);
+        let (mut cluster, late) = restored_quorum(seed, LONG_TAIL, |it, _| elect(it, 5));
         // The others now apply entries of their own history, and then lose their leader.
         cluster.pass(20).unwrap();
         let former = leader(&cluster).unwrap();

@@ -107,6 +107,7 @@ impl Member {
             age: 0,
             was_added: started.voters.is_some(),
         };
+        member.admission.set_standing(member.consensus.standing());
         member.follow(&started.members);
         member
     }
@@ -152,6 +153,7 @@ impl Member {
             }
             self.execute(round, data);
         }
+        self.admission.set_standing(self.consensus.standing());
     }
 
     fn send_requests(&mut self) {

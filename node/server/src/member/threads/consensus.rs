@@ -226,6 +226,7 @@ impl Driver {
         self.batching.note_writes(&round.writes, member.waiters.count(), self.clock.now);
         self.dispatch(member, round, context);
         if let Some(ticks) = elapsed {
+            *member.status.standing() = self.consensus.standing();
             self.observe(member, ticks);
         }
         state
@@ -236,7 +237,8 @@ impl Driver {
         if let Some(contradiction) = self.consensus.take_contradiction() {
             tracing::warn!(
                 "ignoring a peer whose data directory may have been restored from another point in \
-                 time: {contradiction}"
+                 time: {contradiction}. If no leader is elected, stop all members, save each \
+                 directory with `quorate utl snapshot save`, and restore the cluster from one backup"
             );
         }
         if let Some(divergence) = self.consensus.divergence() {

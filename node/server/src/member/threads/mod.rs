@@ -107,7 +107,7 @@ impl Threads {
         let consensus = startup::start(settings, &mut recovered, &store, sources)
             .or_kind(ErrorKind::Startup)?;
         let consensus = Consensus::new(consensus).with_divergence_check();
-        let status = MemberStatus::new(consensus.view());
+        let status = MemberStatus::new(consensus.view(), consensus.standing());
         let waiters = Waiters::new(identity.member, boot, replies);
         let auth = Authenticator::new(&config.auth, identity.cluster)?;
         let directories = Directories { data: snap.clone(), wal: disk.directory().to_owned() };
