@@ -11,6 +11,7 @@
 //!     +---------------------applied---------+----------------------------------------+
 //! ```
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::divergence::{Contradiction, DivergenceCheck};
@@ -88,6 +89,13 @@ impl Consensus {
         let standing =
             |check: &DivergenceCheck| check.standing(self.member.raft_node(), self.member.now);
         self.check.as_ref().map(standing).unwrap_or_default()
+    }
+
+    /// Takes [these peers](crate::startup::Admission::restarted_peers). While the member is starting,
+    /// call it before draining any of their messages.
+    #[doc(hidden)]
+    pub fn set_restarted_peers(&mut self, peers: &BTreeSet<NodeId>) {
+        self.check.iter_mut().for_each(|check| check.restarted_peers.clone_from(peers));
     }
 
     /// Consumes all inputs, in order, and returns their outputs together.

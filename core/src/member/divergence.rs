@@ -7,6 +7,7 @@
 //!   a message from      shows that                                     result
 //!   the leader          it lacks an entry that we have committed       this member exits
 //!                       we lack an entry that we acknowledged to it    this member exits
+//!                       another leader of its term wrote our entries   this member exits
 //!   a follower          it has more entries than we, its leader        the message is dropped
 //!   a candidate         it lacks an entry that we have committed       the message is dropped
 //! ```
@@ -17,6 +18,7 @@
 //!
 //! Invariant: no contradiction is found while Raft's assumptions hold.
 
+use alloc::collections::BTreeSet;
 use core::fmt;
 
 use quorate_raft::Log;
@@ -55,6 +57,8 @@ enum Evidence {
         term: Term,
         first: NodeId,
     },
+    /// We had entries of the sender's term before its process started.
+    ReusedTerm(Term),
     UnknownEntry {
         acknowledged: Index,
         last: Index,
@@ -82,6 +86,10 @@ struct IgnoredLeader {
 pub(super) struct DivergenceCheck {
     boot: u64,
     committed_at_start: LogId,
+    /// The term at startup, if the log had entries of it. Only that term's leader can have sent them.
+    followed_at_start: Option<Term>,
+    /// The peers whose processes our earlier ones never met.
+    pub restarted_peers: BTreeSet<NodeId>,
     /// The first leader that this process has seen in its latest term with a leader.
     leader: Option<(Term, NodeId)>,
     ignored: Option<IgnoredLeader>,
@@ -100,9 +108,13 @@ impl DivergenceCheck {
     pub fn new(node: &Node, boot: u64) -> Self {
         let index = node.log().commit_index();
         let committed_at_start = LogId { index, term: node.log().term(index).unwrap_or_default() };
+        let last = node.log().last();
+        let has_followed = last.index > node.log().base().index && last.term == node.current_term();
         Self {
             boot,
             committed_at_start,
+            followed_at_start: has_followed.then_some(last.term),
+            restarted_peers: BTreeSet::new(),
             leader: None,
             ignored: None,
             questioned: None,
@@ -221,6 +233,12 @@ impl DivergenceCheck {
             let has_leader = node.leader_id().is_some();
             return if has_leader { Verdict::Drop(evidence) } else { Verdict::Exit(evidence) };
         }
+        // A process never resumes the leadership of an earlier one.
+        if self.followed_at_start == Some(envelope.term)
+            && self.restarted_peers.contains(&envelope.from)
+        {
+            return Verdict::Exit(Evidence::ReusedTerm(envelope.term));
+        }
         match contradiction_with_leader(node.log(), envelope) {
             None => Verdict::Deliver,
             Some(evidence @ Evidence::OtherEntry(_)) if may_be_in_minority(node, envelope) => {
@@ -329,6 +347,12 @@ impl fmt::Display for Contradiction {
             ),
             Evidence::SecondLeader { term, first } => {
                 write!(f, "leads term {term}, but so did member {first}")
+            }
+            Evidence::ReusedTerm(term) => {
+                write!(
+                    f,
+                    "leads term {term}, but this member has an earlier leader's entries of it"
+                )
             }
             Evidence::UnknownEntry { acknowledged, last } => write!(
                 f,

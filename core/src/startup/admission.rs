@@ -16,14 +16,14 @@
 //! - A failed handshake records nothing about the peer.
 //! - The driver screens each message first, and does not pass on one that is deferred.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::handshake::{Evidence, Hello, Weight};
-use super::standing::LeaderCheck;
+use super::standing::RejectedLeader;
 use super::{
     Deferral, Input, Introduction, JoinReply, Newcomer, Output, PeerProcesses, Refusal, Rejection,
-    Roster, Standing, Started, Status, Verdict, force, members,
+    Roster, Standing, Start, Started, Status, Verdict, force, members,
 };
 use crate::link::TimeoutScale;
 use crate::planted::Bug;
@@ -84,7 +84,10 @@ pub struct Admission {
     objectors: Option<BTreeSet<NodeId>>,
     /// `None` until the driver runs consensus.
     standing: Option<Standing>,
-    leaders: LeaderCheck,
+    rejected_leader: RejectedLeader,
+    /// The recorded starts of the peers that this process has not accepted yet.
+    unmet: BTreeMap<NodeId, Start>,
+    restarted_peers: BTreeSet<NodeId>,
 }
 
 impl Admission {
@@ -120,7 +123,9 @@ impl Admission {
             has_data: force::has_data(&started.wal),
             objectors: Some(BTreeSet::new()),
             standing: None,
-            leaders: LeaderCheck::new(started),
+            rejected_leader: RejectedLeader::default(),
+            unmet: started.roster.others.iter().map(|(peer, known)| (*peer, known.start)).collect(),
+            restarted_peers: BTreeSet::new(),
         }
     }
 
@@ -140,6 +145,13 @@ impl Admission {
     #[doc(hidden)]
     pub fn set_standing(&mut self, standing: Standing) {
         self.standing = Some(standing);
+    }
+
+    /// Returns the peers whose process, when this one first accepted them, was not the recorded one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restarted_peers(&self) -> &BTreeSet<NodeId> {
+        &self.restarted_peers
     }
 
     /// Whether the member takes part.
@@ -296,12 +308,8 @@ impl Admission {
         } else {
             Err(self.misaddressed(&ours, theirs))
         };
-        let has_diverged = match outcome {
-            Ok(()) => ours.evidence.standing.is_starting && self.leaders.is_second_leader(theirs),
-            Err(HandshakeError::PeerStale(_)) => self.leaders.is_outvoted(&ours, theirs),
-            Err(_) => false,
-        };
-        if has_diverged {
+        let is_rejecting = matches!(outcome, Err(HandshakeError::PeerStale(_)));
+        if is_rejecting && self.rejected_leader.has_outvoted(&ours, theirs) {
             self.on_divergence(peer);
             return Err(HandshakeError::Stale(Refusal::Copy));
         }
@@ -310,6 +318,10 @@ impl Admission {
         }
         outcome?;
         self.objectors = None;
+        self.roster.overruled.remove(&peer);
+        if self.unmet.remove(&peer).is_some_and(|start| start != theirs.from.start) {
+            self.restarted_peers.insert(peer);
+        }
         self.on_join_response(&theirs.from).map_err(HandshakeError::PeerStale)
     }
 
@@ -358,7 +370,8 @@ impl Admission {
             (Some(us), Some(them)) if them.weight == us.weight => {
                 self.dispute(theirs.from.member, us.reason)
             }
-            (Some(us), _) if us.weight != Weight::Forced && self.outranks(ours, theirs) => {
+            (Some(us), _) if us.weight != Weight::Forced && self.overrules(ours, theirs) => {
+                self.roster.overruled.insert(theirs.from.member);
                 HandshakeError::Disputed
             }
             (Some(us), _) if self.trusts(ours, theirs, store) => HandshakeError::Stale(us.reason),
@@ -367,9 +380,10 @@ impl Admission {
     }
 
     /// A sole voter has served without any quorum's confirmation, so its standing proves nothing.
-    fn outranks(&self, ours: &Hello, theirs: &Hello) -> bool {
-        ours.evidence.voters.len() > 1
-            && self.standing.is_some_and(|own| !own.yields_to(theirs.evidence.standing))
+    fn overrules(&self, ours: &Hello, theirs: &Hello) -> bool {
+        let (Some(mut own), peer) = (self.standing, theirs.evidence.standing) else { return false };
+        own.is_starting &= !self.roster.overruled.contains(&theirs.from.member);
+        ours.evidence.voters.len() > 1 && !own.yields_to(peer)
     }
 
     /// A leftover member of an earlier cluster with the same flags also knows another incarnation.

@@ -5,13 +5,14 @@
 //!   own 5f3a.. 7 91c0.. joined             directory, number and token of the start
 //!   earlier 4d02.. 77b1..                  tokens of the starts before, the newest first
 //!   member 8e9e.. 77b1.. 3 4d02.. founder joined
+//!   overruled 8e9e..                       a peer that objected while this member served
 //!   rejected 8e9e.. copy diverged          by which peer and why, if this directory is stale
 //!   checksum 1b2c3d4e
 //! ```
 //! It is replaced atomically, by syncing and renaming a temporary file. Lines that begin with an
 //! unknown word come from a later release, and are ignored. So are unknown words at a line's end.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -72,6 +73,9 @@ impl Roster {
                 (format_flag(known.founder, INITIAL_MEMBER), format_flag(known.joined, JOINED));
             let _ = write!(text, "\nmember {id} {}{founder}{joined}", format_start(known.start));
         }
+        for id in &self.overruled {
+            let _ = write!(text, "\noverruled {id}");
+        }
         if let Some(Rejection { by, reason, has_diverged }) = self.rejection {
             let diverged = format_flag(has_diverged, DIVERGED);
             let _ = write!(text, "\nrejected {by} {}{diverged}", reason.name());
@@ -99,7 +103,7 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
     if lines.next()? != HEADER {
         return None;
     }
-    let (mut own, mut others) = (None, BTreeMap::new());
+    let (mut own, mut others, mut overruled) = (None, BTreeMap::new(), BTreeSet::new());
     let (mut earlier, mut rejection) = (Earlier::default(), None);
     for line in lines {
         let mut words = line.split(' ');
@@ -117,6 +121,7 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
                 let (founder, joined) = (flags.contains(&INITIAL_MEMBER), flags.contains(&JOINED));
                 others.insert(id, Known { start, founder, joined });
             }
+            "overruled" => _ = overruled.insert(NodeId(parse_hex(words.next()?)?)),
             "rejected" => {
                 let by = NodeId(parse_hex(words.next()?)?);
                 let reason = Refusal::from_name(words.next()?)?;
@@ -127,7 +132,7 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
         }
     }
     let (own, joined) = own?;
-    Some(Roster { own, earlier, joined, others, rejection })
+    Some(Roster { own, earlier, joined, others, overruled, rejection })
 }
 
 fn parse_start<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Start> {

@@ -13,7 +13,7 @@
 //! The record of a directory that never joined is replaced by one that has, because the other
 //! members have established that the first never participated.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::{Incarnation, Start};
 use crate::planted::Bug;
@@ -27,6 +27,8 @@ pub struct Roster {
     /// Whether this directory may vote and acknowledge.
     pub(super) joined: bool,
     pub(super) others: BTreeMap<NodeId, Known>,
+    /// The peers whose objections this directory has overruled while it served.
+    pub(super) overruled: BTreeSet<NodeId>,
     /// Set once a peer has shown that this directory is stale.
     pub(super) rejection: Option<Rejection>,
 }
@@ -127,6 +129,7 @@ impl Roster {
             earlier: Earlier::default(),
             joined: false,
             others: BTreeMap::new(),
+            overruled: BTreeSet::new(),
             rejection: None,
         }
     }

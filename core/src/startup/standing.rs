@@ -8,13 +8,12 @@
 //!   a member that    yields to
 //!   leads others     no peer: if a quorum shares the objection, it loses its leadership first
 //!   has served       a peer that has served too
-//!   is starting      any peer
+//!   is starting      any peer, except a starting one that it has overruled before
 //! ```
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 
 use super::handshake::Hello;
-use super::{Start, Started};
 use crate::quorum::majority;
 use crate::types::{NodeId, Term};
 
@@ -48,50 +47,25 @@ impl Standing {
     }
 }
 
-/// Recognizes the leaders that this data directory can never follow.
-#[derive(Debug)]
-pub(super) struct LeaderCheck {
-    /// The term at startup, if the WAL has entries of it.
-    term_at_start: Option<Term>,
-    /// The peers' processes that were recorded by then.
-    processes_at_start: BTreeMap<NodeId, Start>,
-    /// The first claim of the last leader that this member has rejected.
-    rejected: Option<(NodeId, Leadership)>,
+/// Recognizes a leader whose quorum keeps serving although this member rejects it.
+#[derive(Debug, Default)]
+pub(super) struct RejectedLeader {
+    first_claim: Option<(NodeId, Leadership)>,
 }
 
-impl LeaderCheck {
-    pub fn new(started: &Started) -> Self {
-        let last_term = started.wal.entries.last().map(|entry| entry.term);
-        let peers = started.roster.others.iter();
-        Self {
-            term_at_start: last_term.filter(|term| *term == started.wal.hard.term),
-            processes_at_start: peers.map(|(peer, known)| (*peer, known.start)).collect(),
-            rejected: None,
-        }
-    }
-
-    /// Whether the peer leads a term of which we have another leader's entries. Their IDs are equal,
-    /// so Raft cannot tell them apart. But a term's entries first come from its leader's one process,
-    /// which we record before we accept any.
-    pub fn is_second_leader(&self, theirs: &Hello) -> bool {
-        let Some(leadership) = theirs.evidence.standing.leadership else { return false };
-        let recorded = self.processes_at_start.get(&theirs.from.member);
-        self.term_at_start == Some(leadership.term)
-            && recorded.is_some_and(|start| *start != theirs.from.start)
-    }
-
+impl RejectedLeader {
     /// Records that we reject the peer. Returns whether it keeps leading a quorum nevertheless, and
     /// leaves us too few voters to elect another leader.
-    pub fn is_outvoted(&mut self, ours: &Hello, theirs: &Hello) -> bool {
+    pub fn has_outvoted(&mut self, ours: &Hello, theirs: &Hello) -> bool {
         let (peer, standing) = (theirs.from.member, theirs.evidence.standing);
         let Some(latest) = standing.leadership else { return false };
-        match self.rejected {
+        match self.first_claim {
             Some((leader, first)) if (leader, first.term) == (peer, latest.term) => {
                 latest.timeouts.saturating_sub(first.timeouts) >= PROOF_TIMEOUTS
                     && quorums_intersect(&ours.evidence.voters, &theirs.evidence.voters)
             }
             Some(_) | None => {
-                self.rejected = Some((peer, latest));
+                self.first_claim = Some((peer, latest));
                 false
             }
         }

@@ -1,5 +1,6 @@
 //! Shares the core's `Admission` between tasks, and keeps the identity file up to date with it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -32,8 +33,9 @@ pub struct DirectoryIdentity {
     state: Mutex<(Admission, Disk)>,
     /// Has its own lock, because connections must not wait for an fsync.
     processes: Mutex<PeerProcesses>,
-    /// Consensus reads this on every tick, and must not wait for an fsync.
+    /// Consensus reads these, and must not wait for an fsync.
     is_admitted: AtomicBool,
+    restarted_peers: Mutex<BTreeSet<NodeId>>,
     rejected: Notify,
 }
 
@@ -54,6 +56,7 @@ impl DirectoryIdentity {
             advice,
             created: data.created().clone(),
             is_admitted: AtomicBool::new(admission.state() == AdmissionState::Admitted),
+            restarted_peers: Mutex::default(),
             state: Mutex::new((admission, disk)),
             processes: Mutex::new(PeerProcesses::new(started).with_timeouts(scale)),
             rejected: Notify::new(),
@@ -76,6 +79,11 @@ impl DirectoryIdentity {
         self.is_admitted.load(Ordering::Acquire)
     }
 
+    /// See [`Admission::restarted_peers`].
+    pub fn restarted_peers(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.restarted_peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Runs `call` on the admission state. Any change is durable when this returns.
     pub fn with<T>(&self, call: impl FnOnce(&mut Admission) -> T) -> T {
         let (admission, disk) = &mut *self.lock();
@@ -89,6 +97,7 @@ impl DirectoryIdentity {
             saved.unwrap_or_else(|failed| fail_with(ErrorKind::Storage.with_cause(failed)));
         }
         self.is_admitted.store(admission.state() == AdmissionState::Admitted, Ordering::Release);
+        self.restarted_peers().clone_from(admission.restarted_peers());
         if let AdmissionState::Rejected(_) = admission.state() {
             self.rejected.notify_one();
         }

@@ -158,6 +158,24 @@ fn a_later_copy_exits_if_its_term_has_a_second_leader() {
 }
 
 #[test]
+fn members_that_have_overruled_a_later_copy_can_restart_beside_it() {
+    for seed in 0..20 {
+        let (mut cluster, late) = restored_quorum(seed, LONG_TAIL, |cluster, late| {
+            for offset in 1..MEMBERS {
+                cluster.machines[(late + offset) % MEMBERS].start(Role::Outsider);
+                cluster.pass(100).unwrap();
+            }
+        });
+        cluster.pass(100).unwrap();
+        cluster.machines[late].start(Role::Outsider);
+        cluster.pass(30).unwrap();
+        assert!(cluster.machines[late].member().is_some(), "seed {seed}");
+        cluster.machines[(late + 1 + seed as usize % 2) % MEMBERS].start(Role::Outsider);
+        assert_only_exit(&mut cluster, late, seed);
+    }
+}
+
+#[test]
 fn a_later_copy_exits_even_if_it_wins_an_election() {
     let mut wins = 0;
     for seed in 0..20 {

@@ -146,6 +146,7 @@ impl Member {
                 self.inbox.push(Input::Stored(batch.applied.index));
             }
         }
+        self.consensus.set_restarted_peers(self.admission.restarted_peers());
         while !self.inbox.is_empty() {
             let round = self.consensus.drain(mem::take(&mut self.inbox));
             if let Some(divergence) = self.consensus.divergence() {

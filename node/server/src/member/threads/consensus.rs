@@ -216,6 +216,9 @@ impl Driver {
                 self.consensus.report_channel(*peer, link.tick(uplink, &mut self.observer));
             }
         }
+        if self.consensus.standing().is_starting {
+            self.consensus.set_restarted_peers(&member.directory.restarted_peers());
+        }
         log_inputs(&inputs);
         self.batching.note_inputs(&inputs);
         let received = Load::received(&inputs);
