@@ -7,7 +7,7 @@ use quorate_sim::plan::generator::{Generator, min_window};
 use quorate_sim::plan::text::Format;
 use quorate_sim::run::{Engine, simulate};
 
-/// The hashes are those of `plan --format 3` in release 0.4.0.
+/// The hashes are those of `plan --format 3` in releases 0.4.0 and 0.5.0.
 #[test]
 fn earlier_generators_draw_the_plans_of_their_releases() {
     let old_bug = Some("commit-older-term".parse().unwrap());
@@ -16,6 +16,8 @@ fn earlier_generators_draw_the_plans_of_their_releases() {
         (Generator::Format2, old_bug, 0xc0aa_39b7_806e_cf9c),
         (Generator::V0_4, None, 0x140b_1b9d_59b7_087b),
         (Generator::V0_4, old_bug, 0x5c0f_4138_4022_12a4),
+        (Generator::V0_5, None, 0x927c_e1e0_3e87_8e6a),
+        (Generator::V0_5, old_bug, 0x7af6_ed44_75ae_6c90),
     ] {
         let texts = (1..=200).flat_map(|seed| generator.plan(seed, bug).to_text(Format::V3));
         let bytes = texts.flat_map(String::into_bytes).map(u64::from);
