@@ -4,8 +4,16 @@ use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, io, thread};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::archive::{Archive, assert_contains, metric, wait_archived, wait_for_log};
 use crate::common::cluster::{leader, put_with_retry};
@@ -121,6 +129,35 @@ fn an_https_endpoint_is_reached_through_the_proxy() {
     wait_for_log(&member, "through HTTPS_PROXY");
     assert_eq!(first_line.join().unwrap().unwrap().unwrap(), format!("CONNECT {address} HTTP/1.1"));
     assert!(!member.log().contains(SECRET));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_https_proxy_gets_its_password_over_tls() {
+    let (ca, endpoint) = (TestCa::new("proxy"), TcpListener::bind("127.0.0.1:0").unwrap());
+    ca.issue("proxy", &LOCAL);
+    let certificate = CertificateDer::from_pem_file(ca.path("proxy.crt")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(ca.path("proxy.key")).unwrap();
+    let config = ServerConfig::builder_with_provider(default_provider().into());
+    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = TlsAcceptor::from(Arc::new(config.with_single_cert(vec![certificate], key).unwrap()));
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+
+    let address = endpoint.local_addr().unwrap();
+    let mut archive = archive_at(format!("https://{address}"));
+    let url = format!("https://ann:{SECRET}@{}", proxy.local_addr().unwrap());
+    archive.variables.extend([("HTTPS_PROXY", url), ("AWS_CA_BUNDLE", ca.path("ca.crt"))]);
+    let _member = archive.run_member(&[]);
+    let (stream, mut request) = (proxy.accept().await.unwrap().0, Vec::new());
+    let mut stream = tls.accept(stream).await.unwrap();
+    while !request.ends_with(b"\r\n\r\n") {
+        request.push(stream.read_u8().await.unwrap());
+    }
+    let request = String::from_utf8(request).unwrap();
+    assert_contains(&request, &format!("CONNECT {address} HTTP/1.1"));
+    assert_contains(&request, "Proxy-Authorization: Basic ");
+    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+    // The endpoint's own handshake follows inside the tunnel.
+    tls.accept(stream).await.unwrap();
 }
 
 /// A SeaweedFS server on loopback, which serves S3 over TLS.

@@ -81,6 +81,13 @@ async fn only_errors_that_can_pass_are_transient() {
 }
 
 #[tokio::test]
+async fn an_error_keeps_its_whole_code() {
+    let body = "<Error><Code>KMS.DisabledException</Code><Message>hunter2</Message></Error>";
+    let error = put(&bucket(&serve(move |_| (400, body)).0, KEYS)).await.unwrap_err().to_string();
+    assert!(error.ends_with("KMS.DisabledException") && !error.contains("hunter2"), "{error}");
+}
+
+#[tokio::test]
 async fn a_dropped_upload_resets_its_connection() {
     // The first fits into the socket's buffers, and the second does not.
     for size in [1 << 10, 16 << 20] {
@@ -117,7 +124,8 @@ async fn a_variable_without_effect_is_named_and_an_unusable_one_prevents_request
         CHECKSUM_ALGORITHM CONDITIONAL_PUT COPY_IF_NOT_EXISTS DISABLE_TAGGING DISABLE_BULK_DELETE \
         REQUEST_PAYER UNSIGNED_PAYLOAD SKIP_SIGNATURE USE_DUALSTACK_ENDPOINT IMDSV1_FALLBACK \
         ROLE_ARN ROLE_SESSION_NAME ENDPOINT_URL_STS CONTAINER_CREDENTIALS_FULL_URI CA_BUNDLE \
-        SSE_BUCKET_KEY_ENABLED SSE_CUSTOMER_KEY_BASE64";
+        SSE_BUCKET_KEY_ENABLED SSE_CUSTOMER_KEY_BASE64 PROFILE SHARED_CREDENTIALS_FILE \
+        USE_FIPS_ENDPOINT CONTAINER_AUTHORIZATION_TOKEN EC2_METADATA_SERVICE_ENDPOINT";
     let unusable = "ENDPOINT_URL_S3 REGION SERVER_SIDE_ENCRYPTION S3_EXPRESS SESSION_TOKEN \
         VIRTUAL_HOSTED_STYLE_REQUEST SSE_KMS_KEY_ID";
     let (address, requests) = serve(|_| OK);
@@ -135,6 +143,7 @@ async fn a_variable_without_effect_is_named_and_an_unusable_one_prevents_request
     }
     for (settings, name) in [
         ("ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY"),
+        ("EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_DISABLED"),
         ("SERVER_SIDE_ENCRYPTION=sse-c", "AWS_SSE_CUSTOMER_KEY_BASE64"),
         ("WEB_IDENTITY_TOKEN_FILE=/dev/null ROLE_ARN=r ENDPOINT_URL_STS=http://HOST", "URL_STS"),
     ] {
@@ -158,6 +167,8 @@ async fn role_credentials_over_http_and_a_kms_key_take_effect() {
         CONTAINER_AUTHORIZATION_TOKEN_FILE=/dev/null";
     for (settings, first, header) in [
         ("", "PUT /latest/api/token", "x-amz-security-token: temporary"),
+        ("EC2_METADATA_DISABLED=false", "PUT /latest/api/token", "token: temporary"),
+        (&format!("{KEYS} EC2_METADATA_DISABLED=true"), "PUT /b/p/x", "Credential=a/"),
         (container, "GET /role", "x-amz-security-token: temporary"),
         (&format!("{KEYS} SSE_KMS_KEY_ID=k"), "PUT /b/p/x", "aws-kms-key-id: k"),
     ] {

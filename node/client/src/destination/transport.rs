@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use http::Uri;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
@@ -29,7 +29,7 @@ use quorate_common::tls::client::SharedClient;
 use quorate_core::archive::MAX_OBJECT_BYTES;
 use socket2::SockRef;
 use tokio::time::timeout;
-use tower::Service;
+use tower::{Service, service_fn};
 
 use super::connection::{Connection, ResetOnDrop};
 use super::error::causes;
@@ -58,7 +58,7 @@ impl Transport {
     }
 
     async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, AnyError> {
-        if !self.allows_http && request.uri().scheme_str() != Some("https") {
+        if !self.allows_http && !is_https(request.uri()) {
             return Err(invalid("AWS_ENDPOINT_URL_STS must be an https:// URL").into());
         }
         // Declared first and so dropped last, or the pool could close the connection gracefully.
@@ -83,7 +83,8 @@ async fn in_time<T>(work: impl Future<Output = T>) -> Result<T, String> {
 fn error_code(body: &[u8]) -> Bytes {
     let body = String::from_utf8_lossy(body);
     let code = body.split_once("<Code>").unwrap_or_default().1;
-    code.bytes().take_while(u8::is_ascii_alphanumeric).take(64).collect()
+    let is_in_code = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-:".contains(byte);
+    code.bytes().take_while(is_in_code).take(128).collect()
 }
 
 impl HttpConnector for Transport {
@@ -112,34 +113,47 @@ struct Dialer(Result<SharedClient, String>);
 
 impl Dialer {
     async fn dial(self, uri: Uri) -> Result<TokioIo<Connection>, AnyError> {
-        let mut tcp = connect::HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let is_https = uri.scheme_str() == Some("https");
-        let stream = match Matcher::from_env().intercept(&uri).filter(|_| is_https) {
-            None => tcp.call(uri.clone()).await?,
+        let stream = match Matcher::from_env().intercept(&uri).filter(|_| is_https(&uri)) {
+            None => self.clone().open(uri).await?,
             Some(proxy) => {
-                let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+                let dialer = self.clone();
+                let open = move |proxy| dialer.clone().open(proxy).map_ok(TokioIo::new).boxed();
+                let mut tunnel = Tunnel::new(proxy.uri().clone(), service_fn(open));
                 if let Some(credentials) = proxy.basic_auth() {
                     tunnel = tunnel.with_auth(credentials.clone());
                 }
                 let stream = tunnel.call(uri.clone()).await;
-                stream.map_err(|error| format!("through HTTPS_PROXY: {}", describe(&error)))?
+                let stream =
+                    stream.map_err(|error| format!("through HTTPS_PROXY: {}", describe(&error)))?;
+                self.secure(stream.into_inner(), &uri).await?
             }
         };
-        let socket = Arc::new(SockRef::from(stream.inner()).try_clone()?);
-        let mut stream = Stream::Tcp(stream.into_inner());
-        if is_https {
-            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-            let handshake = self.0.map_err(invalid)?.handshake(stream, host).await;
-            stream = handshake.map_err(|error| match error.kind() {
-                ErrorKind::InvalidData => invalid(error),
-                _ => error,
-            })?;
-        }
-        Ok(TokioIo::new(Connection { stream, socket }))
+        let socket = SockRef::from(stream.tcp().expect("it was opened over TCP")).try_clone()?;
+        Ok(TokioIo::new(Connection { stream, socket: Arc::new(socket) }))
     }
+
+    /// Connects to an endpoint or a proxy, with TLS if its scheme says so.
+    async fn open(self, uri: Uri) -> Result<Stream, AnyError> {
+        let mut tcp = connect::HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let stream = Stream::Tcp(tcp.call(uri.clone()).await?.into_inner());
+        Ok(if is_https(&uri) { self.secure(stream, &uri).await? } else { stream })
+    }
+
+    async fn secure(self, stream: Stream, uri: &Uri) -> io::Result<Stream> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let handshake = self.0.map_err(invalid)?.handshake(stream, host).await;
+        handshake.map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => invalid(error),
+            _ => error,
+        })
+    }
+}
+
+fn is_https(uri: &Uri) -> bool {
+    uri.scheme_str() == Some("https")
 }
 
 impl Service<Uri> for Dialer {

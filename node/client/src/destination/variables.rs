@@ -1,4 +1,5 @@
-//! The `AWS_*` variables. Each one that the library recognizes takes effect or gets a warning.
+//! The `AWS_*` variables. Each one that the library or AWS's own tools recognize takes effect or
+//! gets a warning.
 //!
 //! An invalid value is ignored only if that changes neither the endpoint, the identity nor the
 //! encryption. Messages never quote a value.
@@ -35,12 +36,51 @@ const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
 const KMS_KEY: &str = "AWS_SSE_KMS_KEY_ID";
 const BUCKET_KEY: &str = "AWS_SSE_BUCKET_KEY_ENABLED";
 const CUSTOMER_KEY: &str = "AWS_SSE_CUSTOMER_KEY_BASE64";
+const METADATA_DISABLED: &str = "AWS_EC2_METADATA_DISABLED";
+
+/// The standard variables that the library does not read, by the reason to give for them.
+const UNSUPPORTED: [(&str, &[&str]); 7] = [
+    (
+        "profiles and their files are not read",
+        &["AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"],
+    ),
+    ("use AWS_SESSION_TOKEN", &["AWS_SECURITY_TOKEN"]),
+    ("use AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &["AWS_CONTAINER_AUTHORIZATION_TOKEN"]),
+    (
+        "use AWS_METADATA_ENDPOINT",
+        &["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"],
+    ),
+    (
+        "AWS_ENDPOINT_URL selects the endpoint",
+        &[
+            "AWS_USE_FIPS_ENDPOINT",
+            "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
+            "AWS_S3_US_EAST_1_REGIONAL_ENDPOINT",
+            "AWS_S3_USE_ARN_REGION",
+        ],
+    ),
+    (
+        "use AWS_CHECKSUM_ALGORITHM",
+        &["AWS_REQUEST_CHECKSUM_CALCULATION", "AWS_RESPONSE_CHECKSUM_VALIDATION"],
+    ),
+    (
+        "retries and timeouts are fixed",
+        &[
+            "AWS_MAX_ATTEMPTS",
+            "AWS_RETRY_MODE",
+            "AWS_DEFAULTS_MODE",
+            "AWS_METADATA_SERVICE_NUM_ATTEMPTS",
+            "AWS_METADATA_SERVICE_TIMEOUT",
+        ],
+    ),
+];
 
 #[derive(Default)]
 pub struct Variables {
     /// The name and value of each variable that is in effect.
     active: HashMap<Key, (String, String)>,
     ca_bundle: Option<String>,
+    is_metadata_disabled: bool,
     pub warnings: Vec<String>,
     /// The reasons why no request can be made safely.
     pub errors: Vec<String>,
@@ -57,6 +97,11 @@ impl Variables {
             }
             if name == "AWS_CA_BUNDLE" {
                 variables.ca_bundle = Some(value);
+            } else if name == METADATA_DISABLED {
+                // If the value is unclear, it is safer not to use the instance's role.
+                variables.is_metadata_disabled = boolean(&value) != Some(false);
+            } else if let Some((reason, _)) = UNSUPPORTED.iter().find(|it| it.1.contains(&&*name)) {
+                variables.warnings.push(format!("{name} is ignored: {reason}"));
             } else if let Ok(key) = name.to_lowercase().parse() {
                 match reason_to_ignore(key, &value) {
                     Some(reason) => variables.warnings.push(format!("{name} is ignored: {reason}")),
@@ -126,6 +171,9 @@ impl Variables {
                 }
             };
             required.iter().chain(optional).for_each(|name| self.ignore(name, &reason));
+        }
+        if chosen.is_none() && self.is_metadata_disabled {
+            self.errors.push(format!("{METADATA_DISABLED} requires other credentials"));
         }
     }
 

@@ -1,0 +1,109 @@
+//! Inspects the generations that the member no longer writes, one listing at a time.
+//!
+//! It repeatedly looks for lost objects in its own generations that the retention period needs.
+//! Once per process, it compares its history with the others in the archive.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::{Context, Event, Response, Task};
+use crate::archive::catalog::has_elapsed;
+use crate::archive::chain::goes_backward;
+use crate::archive::retention::PAGE_OBJECTS;
+use crate::archive::{Generation, GenerationId, Mark, Now};
+
+/// The pages of an S3 listing that the search for losses may request per minute.
+const PAGES_PER_MINUTE: u32 = 4;
+/// The most generations that are compared with ours.
+const MAX_COMPARED: usize = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The generations that are yet to be compared, once they are listed.
+    to_compare: Option<Vec<GenerationId>>,
+    /// The rest of the current search for losses, and when the next one may begin.
+    to_check: Vec<GenerationId>,
+    next_search: Duration,
+    next_check: Duration,
+}
+
+impl Survey {
+    pub fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
+        // Until our base is complete and the previous one is found, the volume may be unmounted.
+        if cx.archiver.archived.is_none() || cx.state.expected.is_some() {
+            return None;
+        }
+        let Some(to_compare) = &self.to_compare else { return Some(Task::ListGenerations) };
+        if let Some(id) = to_compare.last() {
+            return Some(Task::Inspect(*id));
+        }
+        if self.to_check.is_empty() && now.monotonic >= self.next_search {
+            self.next_search = now.monotonic + cx.minute();
+            self.to_check = needed(cx, now).collect();
+        }
+        let id = self.to_check.last().filter(|_| now.monotonic >= self.next_check)?;
+        Some(Task::Inspect(*id))
+    }
+
+    pub fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
+        match response {
+            Response::Generations(mut ids) => {
+                let own = cx.archiver.record.generations();
+                ids.retain(|id| own.iter().all(|it| it.id != *id));
+                ids.truncate(MAX_COMPARED);
+                self.to_compare = Some(ids);
+            }
+            Response::Generation(generation) => match &mut self.to_compare {
+                Some(ids) if !ids.is_empty() => {
+                    ids.pop();
+                    if has_other_history(&generation, cx) {
+                        ids.clear();
+                        cx.events.push_back(Event::Forked(generation.id()));
+                    }
+                }
+                Some(_) | None => self.check(&generation, cx, now),
+            },
+            Response::Done
+            | Response::Listing(_)
+            | Response::HasMarker(_)
+            | Response::Segment(_)
+            | Response::IsIntact(_) => {}
+        }
+    }
+
+    fn check(&mut self, generation: &Generation, cx: &mut Context, now: Now) {
+        self.to_check.pop();
+        let pages = 1 + generation.all().len() as u32 / PAGE_OBJECTS;
+        self.next_check = now.monotonic + cx.minute() * pages / PAGES_PER_MINUTE;
+        let is_intact = generation.range().is_some() && generation.defect().is_none();
+        // Retention may have removed it during the listing.
+        if !is_intact && needed(cx, now).any(|id| id == generation.id()) {
+            cx.report_loss(generation.id(), now);
+        }
+    }
+}
+
+/// Returns the member's finished generations from which the retention period restores revisions.
+fn needed(cx: &Context, now: Now) -> impl Iterator<Item = GenerationId> {
+    let usable = cx.archiver.record.usable();
+    let covers_period =
+        |(_, completed): (_, u64)| has_elapsed(cx.config.retention, completed, now.unix_ms);
+    let expired = usable.clone().enumerate().filter(|(_, it)| covers_period(*it)).last();
+    let ids = usable.skip(expired.map_or(0, |(count, _)| count)).map(|(id, _)| id);
+    ids.filter(|id| !cx.is_writing(*id))
+}
+
+/// Whether the names of its objects contradict the cluster or a state that this process has archived.
+fn has_other_history(generation: &Generation, cx: &Context) -> bool {
+    let bases = cx.archiver.writers.iter().map(|writer| writer.base_mark);
+    let mut own = bases.chain(cx.archiver.archived);
+    generation.identity().is_some_and(|it| it.cluster != cx.config.identity.cluster)
+        || own.any(|own| generation.marks().any(|theirs| contradict(own, theirs)))
+}
+
+fn contradict(one: Mark, other: Mark) -> bool {
+    if one.id.index == other.id.index {
+        return !one.is_same_state(other);
+    }
+    goes_backward(one, other) && goes_backward(other, one)
+}
