@@ -137,14 +137,16 @@ groups:
           summary: "{{ $labels.instance }} cannot find its earlier backups. Mount or restore the archive, or delete member/backup-missing in its data directory to accept the loss."
 
       - alert: QuorateBackupSkippedRevisions
-        expr: increase(quorate_backup_skipped_revisions_total[1h]) > 0
+        # A new process can count before its first scrape, which increase() does not see.
+        expr: increase(quorate_backup_skipped_revisions_total[1h]) > 0 or (quorate_backup_skipped_revisions_total > 0 and time() - process_start_time_seconds < 3600)
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has not archived some revisions. Run quorate utl archive verify to see whether another member has."
 
       - alert: QuorateBackupObjectsLost
-        expr: increase(quorate_backup_lost_generations_total[1h]) > 0
+        # A new process can count before its first scrape, which increase() does not see.
+        expr: increase(quorate_backup_lost_generations_total[1h]) > 0 or (quorate_backup_lost_generations_total > 0 and time() - process_start_time_seconds < 3600)
         labels:
           severity: warning
         annotations:

@@ -213,6 +213,19 @@ tests:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: "a has not archived some revisions. Run quorate utl archive verify to see whether another member has." }
 
+  - name: revisions that a new Pod counts before its first scrape are reported for an hour
+    interval: 1m
+    input_series:
+      - { series: 'quorate_backup_skipped_revisions_total{instance="a"}', values: _x5 8x80 }
+      - { series: 'process_start_time_seconds{instance="a"}', values: _x5 290x80 }
+    alert_rule_test:
+      - { eval_time: 70m, alertname: QuorateBackupSkippedRevisions }
+      - eval_time: 15m
+        alertname: QuorateBackupSkippedRevisions
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a has not archived some revisions. Run quorate utl archive verify to see whether another member has." }
+
   - name: lost objects are reported for an hour
     interval: 1m
     input_series:
