@@ -30,6 +30,9 @@ use crate::random::Random;
 use crate::store::{AppliedStep, Store, Values};
 use crate::types::{Index, LogId};
 
+/// How long the status shows the loss of an object.
+const LOSS_MINUTES: u32 = 60;
+
 /// Archives the state and the applied entries of one member.
 #[derive(Debug)]
 pub struct Archiver {
@@ -55,6 +58,7 @@ pub struct Archiver {
     shutdown_deadline: Option<Duration>,
     notices: VecDeque<Notice>,
     counts: Status,
+    last_loss: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
@@ -87,6 +91,7 @@ impl Archiver {
             counted: None,
             shutdown_deadline: None,
             counts: Status::default(),
+            last_loss: None,
         };
         archiver.supervise(store, now);
         archiver
@@ -200,10 +205,12 @@ impl Archiver {
     #[must_use]
     pub fn status(&self, now: Now) -> Status {
         let since = self.lagging_since.unwrap_or(now.monotonic);
+        let is_recent = |at| now.monotonic < at + LOSS_MINUTES * self.config.stall_timeout;
         Status {
             unarchived_age: now.monotonic.saturating_sub(since),
             archived_revision: self.archived.map(|mark| mark.revision),
             buffered_bytes: self.buffered_bytes(),
+            has_recent_loss: self.last_loss.is_some_and(is_recent),
             ..self.counts
         }
     }
@@ -262,7 +269,7 @@ impl Archiver {
     /// Drops the finished generations in order, and counts the revisions between them.
     fn retire_writers(&mut self) {
         while let Some(oldest) = self.writers.first().filter(|writer| writer.is_restorable()) {
-            let base = oldest.base_revision;
+            let base = oldest.base_mark.revision;
             let (_, last) = self.counted.get_or_insert((base, base));
             self.counts.skipped_revisions += revisions_between(*last, base);
             *last = oldest.uploaded.revision.max(*last);
@@ -320,12 +327,17 @@ impl Archiver {
         }
     }
 
-    fn on_lost(&mut self, id: GenerationId, now: Now) {
+    pub(super) fn on_lost(&mut self, id: GenerationId, now: Now) {
         self.writers.retain(|writer| writer.id != id);
         self.archived = None;
-        self.counts.lost_generations += 1;
+        self.count_loss(now);
         self.lagging_since.get_or_insert(now.monotonic);
         self.notices.push_back(Notice::Lost(id));
+    }
+
+    pub(super) fn count_loss(&mut self, now: Now) {
+        self.counts.lost_generations += 1;
+        self.last_loss = Some(now.monotonic);
     }
 
     fn with_retention<T>(

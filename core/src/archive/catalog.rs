@@ -78,7 +78,9 @@ impl Object {
 
 impl Generation {
     /// Builds a generation from the listing of its directory.
-    pub(super) fn of(id: GenerationId, listing: Vec<Listed>) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(id: GenerationId, listing: Vec<Listed>) -> Self {
         let found = Catalog::new(listing).generations.into_iter().find(|it| it.id == id);
         found.unwrap_or_else(|| Self::new(id, Vec::new()))
     }

@@ -89,7 +89,10 @@ pub struct Upload {
 }
 
 impl GenerationId {
-    pub(super) fn directory(self) -> String {
+    /// Returns the name of the directory with its objects.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn directory(self) -> String {
         format!("v1/{self}")
     }
 

@@ -156,7 +156,7 @@ pub struct Status {
     /// The number of revisions between the end of a generation and the next complete base.
     #[doc(hidden)]
     pub skipped_revisions: u64,
-    /// The number of running generations that lost an object.
+    /// The number of generations that lost an object.
     #[doc(hidden)]
     pub lost_generations: u64,
     /// The number of failed requests that inspect or remove generations.
@@ -165,6 +165,12 @@ pub struct Status {
     /// Whether the destination lacks a generation that the member had completed.
     #[doc(hidden)]
     pub is_history_missing: bool,
+    /// Whether a generation was found to have lost an object within the last hour.
+    #[doc(hidden)]
+    pub has_recent_loss: bool,
+    /// Whether the last few listings have failed.
+    #[doc(hidden)]
+    pub cannot_list: bool,
 }
 
 /// An event for the log output.
@@ -180,7 +186,7 @@ pub enum Notice {
     NearQuota(GenerationId),
     /// A base was abandoned, because a snapshot replaced the store.
     Replaced(GenerationId),
-    /// An object of the running generation is missing or truncated.
+    /// An object of the running generation is missing or corrupted.
     Lost(GenerationId),
     /// The buffer overflowed after this revision.
     Overflowed(i64),
@@ -208,7 +214,7 @@ impl fmt::Display for Notice {
             Self::Stalled(id) => abandoned(id, "the upload of its base stalled"),
             Self::NearQuota(id) => abandoned(id, "it retained compacted history near the quota"),
             Self::Replaced(id) => abandoned(id, "the member installed a snapshot"),
-            Self::Lost(id) => abandoned(id, "one of its objects is missing or truncated"),
+            Self::Lost(id) => abandoned(id, "one of its objects is missing or corrupted"),
             Self::Started(id, at) => write!(f, "started backup generation {id} at revision {at}"),
             Self::Completed(id) => write!(f, "the base of backup generation {id} is complete"),
             Self::Removed(id) => write!(f, "removed backup generation {id}"),

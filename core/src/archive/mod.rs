@@ -10,6 +10,7 @@
 
 mod archiver;
 mod backoff;
+mod base_check;
 mod catalog;
 mod chain;
 mod clocks;

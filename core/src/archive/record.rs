@@ -67,6 +67,12 @@ impl Record {
         last.filter(|(_, completed)| *completed != DEFECTIVE)
     }
 
+    /// Returns the complete generations that are not defective, and when they became so.
+    pub fn usable(&self) -> impl Iterator<Item = (GenerationId, u64)> + Clone {
+        let complete = self.generations.iter().filter_map(|it| Some((it.id, it.completed?)));
+        complete.filter(|(_, completed)| *completed != DEFECTIVE)
+    }
+
     pub fn add(&mut self, id: GenerationId) {
         if self.generations.len() >= MAX_GENERATIONS {
             self.generations.remove(0);

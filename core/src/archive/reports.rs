@@ -5,9 +5,14 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::time::Duration;
 
+use bytes::Bytes;
+
 use super::catalog::{Catalog, Generation};
+use super::format::GenerationId;
+use super::interface::Listed;
 use super::objects::Source;
 use super::report::Report;
+use crate::types::Index;
 
 /// A time that is further in the future shows a wrong clock, and not a current archive.
 const MAX_SKEW_MS: u64 = 60_000;
@@ -16,8 +21,7 @@ const MAX_SKEW_MS: u64 = 60_000;
 #[doc(hidden)]
 #[derive(Default, Debug)]
 pub struct Reports {
-    /// Each with the time of its upload, by the destination's clock.
-    readable: Vec<(Report, u64)>,
+    readable: Vec<(Report, Listed)>,
     /// The names of the others.
     pub unreadable: Vec<String>,
 }
@@ -28,7 +32,7 @@ impl Reports {
         for listed in catalog.reports() {
             let content = source.read(listed).ok().flatten();
             match content.and_then(|content| Report::decode(&listed.name, &content)) {
-                Some(report) => reports.readable.push((report, listed.modified)),
+                Some(report) => reports.readable.push((report, listed.clone())),
                 None => reports.unreadable.push(listed.name.clone()),
             }
         }
@@ -43,11 +47,29 @@ impl Reports {
         }
     }
 
-    /// Returns the report of a member that had archived more than `catalog` has.
+    /// Returns the reports of the members that had archived more than `catalog` can restore, with
+    /// their names.
+    pub fn ahead_of(&self, catalog: &Catalog) -> impl Iterator<Item = (&str, Report)> {
+        let ahead = self.readable.iter().filter(|(report, _)| {
+            let is_own = |it: &&Generation| {
+                it.identity().is_some_and(|writer| writer.cluster == report.identity.cluster)
+            };
+            let ranges = catalog.generations().iter().filter(is_own).filter_map(Generation::range);
+            report.index > ranges.map(|(_, end)| end.id.index).max().unwrap_or_default()
+        });
+        ahead.map(|(report, listed)| (&listed.name[..], *report))
+    }
+
+    /// Returns the reports that would show the removal of these generations as a loss, each with
+    /// new content that claims no progress.
     #[must_use]
-    pub fn ahead_of(&self, catalog: &Catalog) -> Option<Report> {
-        let end = catalog.generations().iter().map(|it| it.last().id.index).max();
-        self.readable.iter().map(|it| it.0).find(|report| Some(report.index) > end)
+    pub fn without(&self, catalog: &Catalog, removed: &[GenerationId]) -> Vec<(&str, Bytes)> {
+        let mut rest = catalog.clone();
+        rest.retain(|generation| !removed.contains(&generation.id()));
+        let lost = Vec::from_iter(self.ahead_of(catalog).map(|(name, _)| name));
+        let outdated = self.ahead_of(&rest).filter(|(name, _)| !lost.contains(name));
+        let reset = |report| Report { caught_up_ms: None, index: Index(0), ..report };
+        outdated.map(|(name, report)| (name, reset(report).encode(name))).collect()
     }
 
     /// Returns how long ago the archive was last known to be current, or `None` if the clocks do
@@ -65,9 +87,9 @@ impl Reports {
             // A lagging member that restarts uploads an old state with a new time.
             Vec::from_iter(ends.max_by_key(|(mark, at)| (mark.progress(), Reverse(*at))))
         };
-        let caught_up = self.readable.iter().filter_map(|(report, uploaded)| {
+        let caught_up = self.readable.iter().filter_map(|(report, listed)| {
             let at = report.caught_up_ms.filter(|_| is_restorable(report, catalog))?;
-            Some(at.min(uploaded.saturating_sub(report.written_ms.saturating_sub(at))))
+            Some(at.min(listed.modified.saturating_sub(report.written_ms.saturating_sub(at))))
         });
         let times = states.iter().map(|(_, at)| *at).chain(caught_up);
         let newest = times.filter(|at| at.saturating_sub(now_ms) <= MAX_SKEW_MS).max()?;

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   audit the running generation --> remove abandoned ones --> read the destination's clock
-//!                                --> find the successor --> remove the generations before it
+//!                                --> find the successor --> read its base
+//!                                --> remove the generations before it
 //! ```
 //! The *successor* is the newest generation whose base has been complete for the whole window. It
 //! and the later ones can restore every revision of the window, so the earlier ones have expired.
@@ -19,6 +20,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::base_check::BaseCheck;
 use super::catalog::{Generation, has_elapsed};
 use super::format::{CLOCK, CLOCK_DIRECTORY, GenerationId, Upload};
 use super::interface::{Config, Failed, Listed, Notice, Now, Request};
@@ -30,7 +32,7 @@ use crate::types::Index;
 /// The attempts at one step, after which it is left to the next round.
 const ATTEMPTS: u32 = 3;
 /// The objects in one page of an S3 listing. Audits list one page per round on average.
-const PAGE_OBJECTS: u32 = 1000;
+pub(super) const PAGE_OBJECTS: u32 = 1000;
 
 /// The archiver's state, as far as retention depends on it.
 pub(super) struct Context<'a> {
@@ -64,6 +66,8 @@ pub(super) struct Retention {
     /// A generation that the member is looking for. Neither it nor an earlier one may expire,
     /// because they may be on a volume that is not mounted.
     pub protected: Option<GenerationId>,
+    /// Set by a driver that can read objects. The round waits while it runs.
+    pub base_check: Option<BaseCheck>,
 }
 
 #[derive(Debug)]
@@ -92,7 +96,14 @@ impl Retention {
         self.closed.clear();
     }
 
+    pub fn abandon_round(&mut self) {
+        self.steps.clear();
+    }
+
     pub fn next_request(&mut self, cx: &mut Context<'_>) -> Option<Request> {
+        if self.base_check.as_ref().is_some_and(|check| check.next_part().is_some()) {
+            return None;
+        }
         if self.steps.is_empty() && cx.now.monotonic >= self.next_round {
             self.plan_round(cx);
         }
@@ -177,6 +188,12 @@ impl Retention {
                 // After a crash or during an outage, it may have entries that the successor lacks.
                 let reached = cx.uploaded_after(id).fold(successor_end, Index::max);
                 if is_idle && generation.range().is_none_or(|(_, end)| end.id.index <= reached) {
+                    if let Some(check) = &mut self.base_check
+                        && !check.has_passed_or_start(cx.now.monotonic)
+                    {
+                        self.steps.push_front(Step::Expire(id, successor_end));
+                        return None;
+                    }
                     // If an interruption leaves part of a base, its removal must need no clock.
                     cx.record.set_completed(id, None);
                     return self.delete(id, generation.into_names(), cx);
@@ -204,6 +221,7 @@ impl Retention {
             let from_successor =
                 cx.record.generations().iter().rev().skip_while(|it| it.id != successor.id());
             self.steps.clear();
+            self.base_check.iter_mut().for_each(|check| check.select(successor));
             for earlier in from_successor.skip(1).take_while(|it| Some(it.id) != self.protected) {
                 if earlier.completed.is_some() && self.closed.contains(&earlier.id) {
                     self.steps.push_front(Step::Expire(earlier.id, end.id.index));

@@ -32,7 +32,7 @@ pub(super) struct Writer {
     pub is_recorded: bool,
     /// Whether its uploads wait, because the member is in a crash loop.
     pub is_delayed: bool,
-    pub base_revision: i64,
+    pub base_mark: Mark,
     /// The end of the acknowledged segments, or else the base.
     pub uploaded: Mark,
     pub inventory: Inventory,
@@ -111,7 +111,7 @@ impl Writer {
             is_open: true,
             is_recorded: false,
             is_delayed: false,
-            base_revision: mark.revision,
+            base_mark: mark,
             uploaded: mark,
             inventory: Inventory::default(),
             base: Some(Base {

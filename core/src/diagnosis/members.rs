@@ -191,8 +191,14 @@ fn backup(own: &Observation) -> Option<Finding> {
     let backup = own.backup?;
     let what = if backup.lag_ms > backup.max_lag_ms.saturating_add(BACKUP_GRACE_MS) {
         format!("has a backup that is lagging by {}", Micros::from_millis(backup.lag_ms))
+    } else if backup.cannot_list {
+        "cannot list its backups".into()
+    } else if backup.is_history_missing {
+        "does not find its earlier backups".into()
+    } else if backup.has_recent_loss {
+        "has found a missing or corrupted object in its backups within the last hour".into()
     } else {
-        backup.is_history_missing.then(|| "does not find its earlier backups".into())?
+        return None;
     };
     Some((
         Kind::Backup,

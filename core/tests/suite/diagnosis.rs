@@ -120,5 +120,9 @@ fn sentences() {
         it.0[1].backup = Some(Backup { is_history_missing: true, ..Backup::default() });
         (it.0[2].used_bytes, it.0[2].quota_bytes) = (Some(9), Some(10));
     });
+    case("backups that an idle member cannot rely on", 3, &[1], |it| {
+        it.0[0].backup = Some(Backup { cannot_list: true, ..Backup::default() });
+        it.0[1].backup = Some(Backup { has_recent_loss: true, ..Backup::default() });
+    });
     insta::assert_snapshot!(text);
 }

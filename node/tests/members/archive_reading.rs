@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, thread};
 
-use quorate_core::archive::Report;
+use quorate_core::archive::{Catalog, Listed, Report};
 use quorate_core::types::{ClusterId, Index, NodeId};
 use quorate_core::wal::Identity;
 
-use crate::archive::{Archive, assert_contains, wait_archived};
+use crate::archive::{Archive, assert_contains, wait_archived, wait_for_log};
 use crate::common::files;
 use crate::ctl_revert::ctl;
 
@@ -39,6 +39,77 @@ fn verify_reports_gaps_and_the_age_but_fails_on_them_only_on_request() {
     archive.utl(0, &format!("prune --generation {} --yes", ids[1]));
     assert_contains(&archive.utl(0, "verify"), "Gap: revisions 4 to 4");
     assert_contains(&archive.utl(1, "verify --replay"), "gaps in the archive: 1");
+}
+
+/// Adds the report of a member that has archived all of the last generation. Returns its path.
+fn report_last_entry(archive: &Archive) -> PathBuf {
+    let root = Path::new(&archive.url);
+    let listing = files(root).into_keys().map(|path| {
+        let name = path.strip_prefix(root).unwrap().display().to_string();
+        Listed { name, size: 0, modified: 0 }
+    });
+    let last = Catalog::new(listing).generations().last().unwrap().clone();
+    let (identity, index) = (last.identity().unwrap(), last.range().unwrap().1.id.index);
+    let report =
+        Report { identity, retention: Duration::ZERO, index, written_ms: 0, caught_up_ms: Some(0) };
+    let path = root.join(Report::name(1));
+    fs::write(&path, report.encode(&Report::name(1))).unwrap();
+    path
+}
+
+#[test]
+fn a_report_proves_the_loss_of_the_last_entries() {
+    let (archive, ids) = three_generations();
+    let report = report_last_entry(&archive);
+    assert!(!archive.utl(0, "export x").contains("Warning"));
+    fs::remove_dir_all(format!("{}/v1/{}/log", archive.url, ids[2])).unwrap();
+    // Removing another generation does not hide the loss.
+    archive.utl(0, &format!("prune --generation {} --yes", ids[0]));
+    assert_contains(&archive.utl(1, "verify --replay"), &Report::name(1));
+    assert_contains(&archive.utl(0, "verify"), "the last entries are missing");
+    assert_contains(&archive.utl(0, "export x"), "revision 5 is not the cluster's latest state");
+    assert!(!archive.utl(0, "export x --revision 5").contains("Warning"));
+    fs::remove_dir_all(report.parent().unwrap()).unwrap();
+    assert_contains(&archive.utl(0, "verify --replay"), "The archive is intact");
+}
+
+#[test]
+fn what_prune_has_removed_is_no_loss() {
+    let (archive, ids) = three_generations();
+    report_last_entry(&archive);
+    archive.utl(0, &format!("prune --generation {} --yes", ids[2]));
+    assert_contains(&archive.utl(0, "verify --replay"), "The archive is intact");
+    assert!(!archive.utl(0, "export x").contains("Warning"));
+}
+
+#[test]
+fn a_fork_is_logged_and_not_called_intact() {
+    let (archive, _) = three_generations();
+    let mut restored = archive.restore("--revision 4");
+    restored.kill();
+    let mut restored = archive.configure(restored);
+    restored.run();
+    wait_for_log(&restored, "has another history");
+    for command in ["verify", "verify --replay"] {
+        let output = archive.utl(0, command);
+        assert!(output.contains("has a fork") && !output.contains("intact"), "{output}");
+    }
+}
+
+#[test]
+fn a_member_that_has_archived_warns_without_its_url() {
+    let archive = Archive::local();
+    let mut member = archive.run_member(&[]);
+    wait_archived(&member);
+    member.stop("TERM");
+    let mut member = member.without("--backup-url");
+    let warnings = [(); 2].map(|()| {
+        member.run();
+        member.stop("TERM");
+        fs::remove_file(member.data.join("member/generations")).ok();
+        member.log().matches("--backup-url is not set").count()
+    });
+    assert_eq!(warnings, [1, 1], "the log output accumulates");
 }
 
 #[test]

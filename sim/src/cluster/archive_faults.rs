@@ -25,6 +25,8 @@ pub struct ArchiveFaults {
     tampered: BTreeSet<String>,
     /// The objects that were removed or truncated for good, and when.
     pub lost: BTreeMap<String, Micros>,
+    /// The objects in which a bit was flipped, and when.
+    pub corrupted: BTreeMap<String, Micros>,
     /// Objects on a volume that is not mounted.
     pub hidden: Bucket,
     /// When the volume was last mounted or unmounted.
@@ -47,6 +49,7 @@ struct RunningCopy {
 
 impl ArchiveFaults {
     pub fn on_upload(&mut self, member: usize, name: &str) {
+        self.corrupted.remove(name);
         let Some(index) = last_index(name) else { return };
         let reached = self.reached.entry(member).or_default();
         if self.seen.insert(generation_of(name).to_owned()) && index < *reached {
@@ -107,6 +110,10 @@ fn corrupt_object(cluster: &mut Cluster, member: usize, rng: Fate) {
         (0, Some(byte)) => {
             *byte ^= 1;
             *content = bytes.into();
+            // A second flip could undo the first.
+            if faults.corrupted.remove(&name).is_none() {
+                faults.corrupted.insert(name.clone(), cluster.now);
+            }
             "corrupts"
         }
         (1, Some(_)) => {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_core::archive::coordinator::{
     Action, Coordinator, Event, Job, Response, Saved, Slot, Task,
 };
-use quorate_core::archive::{Config, Failed, Notice, Now, Request};
+use quorate_core::archive::{Config, Failed, Generation, Notice, Now, Request};
 use quorate_core::raft::Entry;
 use quorate_core::store::{AppliedStep, Values};
 use quorate_core::wal::Identity;
@@ -22,7 +22,7 @@ use super::{CLUSTER, Cluster, Name, backend_reads, values};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::Micros;
-use crate::env::bucket::{Bucket, Course, MAX_LATENESS, TIMEOUT, wall_clock};
+use crate::env::bucket::{Bucket, Course, MAX_LATENESS, TIMEOUT, generation_of, wall_clock};
 
 /// The bucket, and the requests that are on their way to it or back.
 #[derive(Debug, Default)]
@@ -220,7 +220,9 @@ fn log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: Event) {
         | Event::Resumed
         | Event::Returned(_)
         | Event::Accepted(_)
-        | Event::StateIgnored => {}
+        | Event::StateIgnored
+        | Event::Defective(_)
+        | Event::Forked(_) => {}
     }
     observe(cluster, hooks, member, ArchiveEvent::Logged(event));
 }
@@ -302,6 +304,20 @@ fn execute(cluster: &mut Cluster, pending: &mut Pending, at: Micros) {
         }
         Task::Request(Request::List(directory), _) => {
             response = Some(Response::Listing(bucket.list(&format!("{directory}/"))));
+        }
+        Task::ListGenerations => {
+            let mut ids = Vec::from_iter(bucket.0.keys().flat_map(|it| generation_of(it).parse()));
+            ids.dedup();
+            response = Some(Response::Generations(ids));
+        }
+        Task::Inspect(id) => {
+            let listing = bucket.list(&format!("{}/", id.directory()));
+            response = Some(Response::Generation(Generation::of(*id, listing)));
+        }
+        Task::Verify(object) => {
+            let stored = bucket.0.get(&object.listed.name);
+            let is_intact = stored.is_some_and(|(content, _)| object.verify(content).is_ok());
+            response = Some(Response::IsIntact(is_intact));
         }
         Task::PutReport(name, file) => {
             drop(bucket.0.insert(name.clone(), (file.clone(), modified)));

@@ -37,7 +37,7 @@ struct Member {
     last_complete: Option<String>,
     /// A generation that was missing at a startup, and that the operator has not given up.
     missing: Option<String>,
-    /// The generation of its latest alert.
+    /// The generation of its alert, until that ends.
     alerted: Option<GenerationId>,
 }
 
@@ -119,15 +119,19 @@ impl Member {
             Event::Accepted(id) if cluster.hosts[member].data.has_backup_marker => {
                 return Err(format!("gives up generation {id} without the operator"));
             }
-            Event::Returned(id) if self.alerted != Some(id) && !self.has_outdated_files => {
+            Event::Returned(id) | Event::Accepted(id)
+                if self.alerted != Some(id) && !self.has_outdated_files =>
+            {
                 return Err(format!("ends its alert because of {id}, which was not missing"));
             }
             Event::StateIgnored => return Err("rejects its intact state file".to_owned()),
+            Event::Forked(id) => return Err(format!("takes generation {id} for another history")),
+            Event::Defective(id) => _ = self.last_complete.take_if(|last| *last == id.to_string()),
             Event::Delayed(_) => process.is_delayed = true,
             Event::Resumed => process.is_delayed = false,
             Event::Missing(id) => (self.missing, self.alerted) = (Some(id.to_string()), Some(id)),
             Event::Returned(_) | Event::Accepted(_) => {
-                (self.missing, self.last_complete) = (None, None);
+                (self.missing, self.last_complete, self.alerted) = (None, None, None);
             }
             Event::Notice(Notice::Completed(id)) => {
                 process.running = Some(id.to_string());

@@ -56,6 +56,8 @@ struct Generation {
     completed: Option<Micros>,
     /// Whether a fault may have kept it out of the record.
     is_orphan: bool,
+    /// Whether the member has begun to remove it.
+    is_expired: bool,
 }
 
 impl Checker for Archiving {
@@ -106,7 +108,16 @@ impl Member {
             )) => {
                 return Err(format!("reports a fault that did not happen: {notice}"));
             }
-            ArchiveEvent::Disturbed(Slot::Archiver(Lane::Retention), until) => {
+            ArchiveEvent::Logged(Event::Defective(id)) if !faults.has_tampered_with(&id) => {
+                // An interrupted removal can leave part of a base in the record.
+                if self.generations.iter().all(|it| it.id != id.to_string() || !it.is_expired) {
+                    return Err(format!("reports a defect in generation {id}, which is intact"));
+                }
+            }
+            ArchiveEvent::Disturbed(
+                Slot::Archiver(Lane::Retention) | Slot::Job(Job::BaseCheck),
+                until,
+            ) => {
                 self.retention_disturbed = until.max(self.retention_disturbed);
             }
             ArchiveEvent::Disturbed(Slot::Job(Job::Spool), until) => {
@@ -177,6 +188,7 @@ impl Member {
         let (earlier, later) = self.generations.split_at_mut(position + 1);
         let generation = &mut earlier[position];
         let Some(index) = generation.objects.remove(name) else { return Ok(()) };
+        generation.is_expired = true;
         if generation.completed.is_none() {
             return Ok(());
         }
@@ -191,10 +203,22 @@ impl Member {
         }
         let window = archiver::config(cluster, member).retention.as_micros() as Micros;
         // Wall clocks have a resolution of one millisecond.
-        if !later.iter().filter_map(|it| it.completed).any(|at| at + window < cluster.now + MILLI) {
+        let complete = later.iter().filter_map(|it| Some((it, it.completed? + window)));
+        let mut successors = complete.filter(|(_, due)| *due < cluster.now + MILLI).peekable();
+        if successors.peek().is_none() {
             return Err(format!(
                 "deletes {name} before a later base has been complete for {}",
                 Span(window)
+            ));
+        }
+        // The member reads a base no earlier than it is due, so it must notice an older corruption.
+        let was_corrupted = |(successor, due): (&Generation, Micros)| {
+            let base = format!("v1/{}/base/", successor.id);
+            faults.corrupted.iter().any(|(name, at)| name.starts_with(&base) && at + MILLI < due)
+        };
+        if successors.all(was_corrupted) && !is_tampered {
+            return Err(format!(
+                "deletes {name}, although every base that replaces it is corrupted"
             ));
         }
         if last_restorable(later) < Some(index) && !is_tampered {

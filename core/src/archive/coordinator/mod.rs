@@ -4,10 +4,12 @@
 //! waits for another, and uploads wait for none of them.
 
 mod crash_loop;
+mod listings;
 mod presence;
 mod reporter;
 mod spool;
 mod state;
+mod survey;
 mod task;
 mod upload_timeout;
 
@@ -16,13 +18,16 @@ use core::mem::take;
 use core::time::Duration;
 
 use self::crash_loop::CrashLoop;
+use self::listings::Listings;
 use self::presence::Presence;
 use self::reporter::Reporter;
 use self::spool::Spool;
 use self::state::State;
+use self::survey::Survey;
 use self::upload_timeout::UploadTimeout;
 use super::archiver::revisions_between;
 use super::backoff::Backoff;
+use super::base_check::{BaseCheck, CheckFailure};
 use super::{Archiver, Config, Failed, GenerationId, Notice, Now, Output, Request, Status};
 use crate::entry::Entry;
 use crate::random::Random;
@@ -31,6 +36,18 @@ use crate::types::Index;
 
 pub use self::spool::{Disk, Extent};
 pub use self::task::{Action, Event, Job, MARKER, Response, Slot, Task};
+
+/// How long a base that was read need not be read again.
+const CHECK_VALIDITY_MINUTES: u32 = 60;
+const JOBS: [Job; 7] = [
+    Job::State,
+    Job::Spool,
+    Job::Presence,
+    Job::CrashLoop,
+    Job::Report,
+    Job::Survey,
+    Job::BaseCheck,
+];
 
 /// The files that earlier processes saved in the data directory.
 #[derive(Clone, Copy, Debug)]
@@ -47,14 +64,17 @@ pub struct Coordinator {
     presence: Presence,
     reporter: Reporter,
     spool: Spool,
+    survey: Survey,
+    listings: Listings,
     /// One per lane.
     timeouts: [UploadTimeout; 4],
-    jobs: [JobState; 5],
+    jobs: [JobState; JOBS.len()],
     /// The state that was last written, unless that failed.
     saved: Option<State>,
     /// The lag that earlier processes left, so that a crash loop cannot hide it.
     earlier_lag: Duration,
     failures: u64,
+    failed_base_reads: u64,
 }
 
 /// What the jobs share.
@@ -81,6 +101,17 @@ impl Context {
     fn is_writing(&self, id: GenerationId) -> bool {
         self.archiver.writers.iter().any(|writer| writer.id == id)
     }
+
+    /// Keeps a defective generation from replacing earlier ones, and from continuing.
+    fn report_loss(&mut self, id: GenerationId, now: Now) {
+        self.archiver.record.set_defective(id);
+        if self.archiver.writers.iter().any(|writer| writer.id == id && writer.is_open) {
+            self.archiver.on_lost(id, now);
+        } else {
+            self.archiver.count_loss(now);
+            self.events.push_back(Event::Defective(id));
+        }
+    }
 }
 
 impl Coordinator {
@@ -96,6 +127,7 @@ impl Coordinator {
             state: loaded.unwrap_or_else(new_state),
             events: VecDeque::new(),
         };
+        cx.archiver.retention.base_check = Some(BaseCheck::default());
         if is_corrupted {
             // If there was an alert, the oldest generation is missing too.
             let oldest = cx.archiver.record.generations().iter().find(|it| it.completed.is_some());
@@ -109,11 +141,14 @@ impl Coordinator {
             presence: Presence::new(&mut cx),
             reporter: Reporter::default(),
             spool: Spool::default(),
+            survey: Survey::default(),
+            listings: Listings::default(),
             // An upload without a response is retried after 10 s, and then with the full timeout.
             timeouts: [UploadTimeout::new(Duration::from_millis(millis(cx.minute() / 6))); 4],
             jobs: Default::default(),
             saved: None,
             failures: 0,
+            failed_base_reads: 0,
             cx,
         }
     }
@@ -153,10 +188,10 @@ impl Coordinator {
         if let Some(event) = self.cx.events.pop_front() {
             return Some(Action::Log(event));
         }
-        for job in [Job::State, Job::Spool, Job::Presence, Job::CrashLoop, Job::Report] {
+        for job in JOBS {
             if let Some(task) = self.next_task(job, now) {
                 self.jobs[job as usize].is_busy = true;
-                return Some(Action::Start(Slot::Job(job), task));
+                return Some(self.start(Slot::Job(job), task));
             }
         }
         Some(match self.cx.archiver.poll(store, values, now)? {
@@ -175,13 +210,14 @@ impl Coordinator {
             Output::Request(lane, request) => {
                 let is_upload = matches!(request, Request::Put(_));
                 let timeout = is_upload.then(|| self.timeouts[lane as usize].start(now)).flatten();
-                Action::Start(Slot::Archiver(lane), Task::Request(request, timeout))
+                self.start(Slot::Archiver(lane), Task::Request(request, timeout))
             }
         })
     }
 
     /// Reports the result of the task in `slot`.
     pub fn complete(&mut self, slot: Slot, result: Result<Response, Failed>, now: Now) {
+        self.listings.on_result(slot, result.is_ok());
         match slot {
             Slot::Archiver(lane) => {
                 let was_canceled = self.timeouts[lane as usize].finish(result.is_ok(), now);
@@ -222,9 +258,16 @@ impl Coordinator {
             status.unarchived_age += self.earlier_lag;
         }
         status.failures += self.failures;
+        status.retention_failures += self.failed_base_reads;
+        status.cannot_list = self.listings.are_failing();
         status.spooled_bytes = spool::extents(&self.cx).map(|extent| extent.len as u64).sum();
         status.is_history_missing = self.presence.is_missing;
         status
+    }
+
+    fn start(&mut self, slot: Slot, task: Task) -> Action {
+        self.listings.on_start(slot, &task);
+        Action::Start(slot, task)
     }
 
     fn next_task(&mut self, job: Job, now: Now) -> Option<Task> {
@@ -237,6 +280,10 @@ impl Coordinator {
             Job::Presence => self.presence.next_task(cx, now),
             Job::CrashLoop => self.crash_loop.next_task(cx, now),
             Job::Report => self.reporter.next_task(cx, now),
+            Job::Survey => self.survey.next_task(cx, now),
+            Job::BaseCheck => {
+                cx.archiver.retention.base_check.as_ref()?.next_part().cloned().map(Task::Verify)
+            }
         }
     }
 
@@ -260,7 +307,23 @@ impl Coordinator {
             }
             (Job::State, Err(Failed)) => self.saved = None,
             (Job::Report, Err(Failed)) => self.reporter.write_again(),
-            (Job::State | Job::Report, Ok(_)) | (Job::Presence | Job::CrashLoop, Err(Failed)) => {}
+            (Job::Survey, Ok(response)) => self.survey.on_response(response, cx, now),
+            (Job::BaseCheck, result) => self.on_base_read(result, now),
+            (Job::State | Job::Report, Ok(_))
+            | (Job::Presence | Job::CrashLoop | Job::Survey, Err(Failed)) => {}
+        }
+    }
+
+    fn on_base_read(&mut self, result: Result<Response, Failed>, now: Now) {
+        let is_intact = result.ok().map(|response| matches!(response, Response::IsIntact(true)));
+        self.failed_base_reads += u64::from(is_intact.is_none());
+        let trusted_until = now.monotonic + CHECK_VALIDITY_MINUTES * self.cx.minute();
+        let retention = &mut self.cx.archiver.retention;
+        let Some(check) = &mut retention.base_check else { return };
+        let Err(failure) = check.on_read(is_intact, trusted_until) else { return };
+        retention.abandon_round();
+        if let CheckFailure::Corrupted(id) = failure {
+            self.cx.report_loss(id, now);
         }
     }
 }

@@ -88,7 +88,11 @@ impl Presence {
                 cx.archiver.record.set_defective(id);
                 self.end_alert(Event::Accepted(id), cx);
             }
-            Response::HasMarker(true) | Response::Segment(_) => {}
+            Response::HasMarker(true)
+            | Response::Segment(_)
+            | Response::Generations(_)
+            | Response::Generation(_)
+            | Response::IsIntact(_) => {}
         }
     }
 

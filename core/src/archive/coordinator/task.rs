@@ -8,7 +8,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::spool::Extent;
-use crate::archive::{GenerationId, Lane, Listed, Notice, Request, Upload};
+use crate::archive::{Generation, GenerationId, Lane, Listed, Notice, Object, Request, Upload};
 
 /// The empty file in the data directory that the operator deletes to accept a missing generation.
 pub const MARKER: &str = "member/backup-missing";
@@ -38,6 +38,8 @@ pub enum Job {
     Presence,
     CrashLoop,
     Report,
+    Survey,
+    BaseCheck,
 }
 
 /// An idempotent I/O operation.
@@ -59,6 +61,12 @@ pub enum Task {
     ReadSpool(Extent),
     /// Free the spool's disk space.
     RemoveSpool,
+    /// Return the generations at the destination, without listing their objects.
+    ListGenerations,
+    /// List a generation's directory, and [parse](Generation::of) that without holding a lock.
+    Inspect(GenerationId),
+    /// Return whether an object exists and [is intact](Object::verify).
+    Verify(Object),
 }
 
 /// The result of a successful task.
@@ -68,6 +76,9 @@ pub enum Response {
     Listing(Vec<Listed>),
     HasMarker(bool),
     Segment(Upload),
+    Generations(Vec<GenerationId>),
+    Generation(Generation),
+    IsIntact(bool),
 }
 
 /// An event for the log output.
@@ -85,11 +96,22 @@ pub enum Event {
     /// The operator has deleted the [`MARKER`].
     Accepted(GenerationId),
     StateIgnored,
+    /// A finished generation has a missing or corrupted object.
+    Defective(GenerationId),
+    /// This generation's history contradicts the member's.
+    Forked(GenerationId),
 }
 
 impl Task {
     pub(super) fn list(directory: String) -> Self {
         Self::Request(Request::List(directory), None)
+    }
+
+    pub(super) fn is_listing(&self) -> bool {
+        matches!(
+            self,
+            Self::Request(Request::List(_), _) | Self::ListGenerations | Self::Inspect(_)
+        )
     }
 
     /// Whether it uses a named file in the data directory.
@@ -98,9 +120,13 @@ impl Task {
         match self {
             Self::Request(request, _) => matches!(request, Request::SaveRecord(_)),
             Self::SaveState(_) | Self::SetMarker(_) | Self::CheckMarker => true,
-            Self::PutReport(..) | Self::WriteSpool(..) | Self::ReadSpool(_) | Self::RemoveSpool => {
-                false
-            }
+            Self::PutReport(..)
+            | Self::WriteSpool(..)
+            | Self::ReadSpool(_)
+            | Self::RemoveSpool
+            | Self::ListGenerations
+            | Self::Inspect(_)
+            | Self::Verify(_) => false,
         }
     }
 }
@@ -121,7 +147,9 @@ impl Event {
             | Self::Discarded(..)
             | Self::Missing(_)
             | Self::Returned(_)
-            | Self::StateIgnored => true,
+            | Self::StateIgnored
+            | Self::Defective(_)
+            | Self::Forked(_) => true,
             Self::Resumed | Self::Accepted(_) => false,
         }
     }
@@ -152,6 +180,16 @@ impl fmt::Display for Event {
                 f,
                 "backup generation {id} is in the archive again; if a volume was mounted, copy the \
                  generations under its mount point onto it, or their revisions remain a gap"
+            ),
+            Self::Defective(id) => write!(
+                f,
+                "backup generation {id} has a missing or corrupted object; unless you pruned it, \
+                 run `quorate utl archive verify` to see which revisions can still be restored"
+            ),
+            Self::Forked(id) => write!(
+                f,
+                "backup generation {id} has another history than this member, so the archive has \
+                 a fork; give a restored or new cluster its own --backup-url"
             ),
             Self::StateIgnored => f.write_str("replacing the backup's corrupted state file"),
             Self::Accepted(id) => write!(f, "accepted the loss of backup generation {id}"),

@@ -75,6 +75,12 @@ pub fn list(root: &Path, directory: &Path) -> io::Result<Vec<Listed>> {
     Ok(objects)
 }
 
+/// Returns the names in a directory, which need not exist.
+pub fn names(directory: &Path) -> io::Result<Vec<String>> {
+    let entries = if_found(fs::read_dir(directory))?.into_iter().flatten().take(MAX_OBJECTS);
+    entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+}
+
 /// Also removes the directories that become empty, and with them any old drafts.
 pub fn delete(root: &Path, path: &Path) -> io::Result<()> {
     remove_if_there(path)?;

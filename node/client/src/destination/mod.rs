@@ -15,7 +15,7 @@ use std::{env, fmt};
 
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
-use quorate_core::archive::Listed;
+use quorate_core::archive::{GenerationId, Listed, ROOT};
 
 #[doc(hidden)]
 pub use self::error::is_transient;
@@ -118,6 +118,16 @@ impl Destination {
             return Err(io::Error::other(format!("it has more than {MAX_OBJECTS} objects")));
         }
         Ok(objects)
+    }
+
+    /// Lists the generations without their objects, in any order.
+    #[doc(hidden)]
+    pub async fn generations(&self) -> io::Result<Vec<GenerationId>> {
+        let names = match &self.0 {
+            Kind::Directory(root) => on_disk(root, ROOT, |_, path| directory::names(path)).await?,
+            Kind::S3(bucket) => bucket.directories(ROOT).await?,
+        };
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
     /// Deletes an object, if it exists.

@@ -121,6 +121,12 @@ impl Bucket {
         }
     }
 
+    /// Returns the names of the directories directly below `prefix`.
+    pub async fn directories(&self, prefix: &str) -> io::Result<Vec<String>> {
+        let listing = self.stores()?.plain.list_with_delimiter(Some(&prefix.into())).await?;
+        Ok(listing.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
     pub async fn delete(&self, name: &str) -> io::Result<()> {
         Ok(self.stores()?.plain.delete(&name.into()).await?)
     }

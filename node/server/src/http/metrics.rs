@@ -133,7 +133,7 @@ fn export_backup(member: &Member, page: &mut Page) {
     page.gauge("quorate_backup_spooled_bytes", help, status.spooled_bytes);
     let help = "Revisions that this member's generations cannot restore, because it skipped them.";
     page.counter("quorate_backup_skipped_revisions_total", help, status.skipped_revisions);
-    let help = "Running generations of which an object was missing or truncated.";
+    let help = "Generations of which an object was missing or corrupted.";
     page.counter("quorate_backup_lost_generations_total", help, status.lost_generations);
     let help = "Failed requests that inspect or remove generations.";
     page.counter("quorate_backup_retention_failures_total", help, status.retention_failures);

@@ -138,7 +138,7 @@ fn a_report_does_not_hide_the_loss_of_the_last_segment() {
         let catalog = bucket.catalog();
         let reports = Reports::read(&catalog, bucket);
         let age = reports.age(&catalog, 610_000).unwrap().as_secs();
-        ages.push((age, reports.ahead_of(&catalog).is_some()));
+        ages.push((age, reports.ahead_of(&catalog).next().is_some()));
         bucket.objects.retain(|name, _| !name.contains("/log/"));
     }
     assert_eq!(ages, [(10, false), (610, true)]);

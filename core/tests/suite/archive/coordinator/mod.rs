@@ -2,6 +2,7 @@
 
 mod alerts;
 mod crash_loops;
+mod losses;
 mod outages;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use quorate_core::api::wire::command;
 use quorate_core::archive::coordinator::{
     Action, Coordinator, Disk, Event, Response, Saved, Slot, Task,
 };
-use quorate_core::archive::{Config, Failed, Request, Status};
+use quorate_core::archive::{Config, Failed, Generation, Request, Status};
 use quorate_core::store::{Applier, Store, Values};
 use quorate_testkit::store::harness::{configuration, entry, put};
 
@@ -31,6 +32,7 @@ struct Machine {
     /// When each task returns. One that times out is `None`.
     pending: Vec<(u64, Slot, Option<Task>)>,
     events: Vec<Event>,
+    reads: usize,
 }
 
 impl Machine {
@@ -52,6 +54,7 @@ impl Machine {
             upload_seconds: 0,
             pending: Vec::new(),
             events: Vec::new(),
+            reads: 0,
         };
         machine.poll();
         machine
@@ -148,6 +151,19 @@ impl Machine {
             Task::PutReport(name, content) => self.replace(name, Some(content))?,
             Task::Request(Request::Put(it), _) => self.replace(it.name(), Some(it.encode()))?,
             Task::Request(Request::Delete(name), _) => self.replace(name, None)?,
+            Task::ListGenerations => {
+                let ids = self.bucket.catalog().generations().iter().map(Generation::id).collect();
+                return Some(Response::Generations(ids));
+            }
+            Task::Inspect(id) => {
+                let listing = self.bucket.list(&id.directory());
+                return Some(Response::Generation(Generation::of(id, listing)));
+            }
+            Task::Verify(object) => {
+                self.reads += 1;
+                let content = &self.bucket.objects.get(&object.listed.name)?.0;
+                return Some(Response::IsIntact(object.verify(content).is_ok()));
+            }
             Task::Request(Request::List(it), _) => {
                 return Some(Response::Listing(self.bucket.list(&it)));
             }

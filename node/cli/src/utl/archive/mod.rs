@@ -15,7 +15,9 @@ use chrono::{DateTime, FixedOffset, SecondsFormat};
 use clap::{Args, Subcommand, value_parser};
 use quorate_client::failure::Failure;
 use quorate_common::{clock, go, to_stderr};
-use quorate_core::archive::{CLOCK, Catalog, GenerationId, Mark, Reports, Restorer, Target};
+use quorate_core::archive::{
+    CLOCK, Catalog, Generation, GenerationId, Mark, Reports, Restorer, Target,
+};
 
 pub(crate) use self::reader::Reader;
 use super::ownership::write_as_owner_of;
@@ -34,7 +36,7 @@ pub enum Archive {
     Verify {
         #[command(flatten)]
         selection: Selection,
-        /// Also replay all entries, and fail if the archive has a gap
+        /// Also replay all entries, and fail if the archive has a gap or has lost its last entries
         #[arg(long)]
         replay: bool,
         /// Fail if the archive was last current longer ago; idle members confirm it every 5m
@@ -101,7 +103,8 @@ fn export(mut reader: Reader, target: Target, file: &Path) -> Result<(), Failure
         return Err(failed(format!("{} exists, but is not a regular file", file.display())));
     }
     drop(PartialFile::create(file)?);
-    let mut restorer = Restorer::new(reader.catalog()?, &mut reader);
+    let catalog = reader.catalog()?;
+    let mut restorer = Restorer::new(catalog.clone(), &mut reader);
     // This may load other states, which should not be in memory along with the restored one.
     let has_forks =
         !matches!(target, Target::Revision(_)) && !restorer.forks().map_err(failed)?.is_empty();
@@ -121,7 +124,26 @@ fn export(mut reader: Reader, target: Target, file: &Path) -> Result<(), Failure
     let (keys, revision) = (restored.store.keys(), restored.mark.revision);
     let (time, id) = (timestamp(restored.mark), restored.generation);
     to_stderr!("Saving {keys} keys at revision {revision}, as of {time}, from generation {id}");
-    offline::save_store(&restored.store, file)
+    offline::save_store(&restored.store, file)?;
+    let mut ends = catalog.generations().iter().filter_map(Generation::range);
+    let is_latest = match target {
+        Target::Latest => true,
+        Target::Time(_) => ends.all(|(_, end)| end.id.index <= restored.mark.id.index),
+        Target::Revision(_) => false,
+    };
+    if is_latest {
+        warn_if_outdated(reader, &catalog, revision);
+    }
+    Ok(())
+}
+
+/// A restore never needs a report, so a failure to read one neither delays nor fails it.
+fn warn_if_outdated(mut reader: Reader, catalog: &Catalog, revision: i64) {
+    reader.stop_retrying();
+    let reports = Reports::read(catalog, &mut reader);
+    if let Ok(Some(loss)) = verify::find_loss(&mut reader, catalog, &reports) {
+        to_stderr!("Warning: revision {revision} is not the cluster's latest state; {loss}");
+    }
 }
 
 fn prune(mut reader: Reader, retention: Option<Duration>, removes: bool) -> Result<(), Failure> {
@@ -146,11 +168,21 @@ fn prune(mut reader: Reader, retention: Option<Duration>, removes: bool) -> Resu
     if !removes {
         return print_line("Nothing was removed. To remove these generations, add --yes");
     }
+    reset_reports(&mut reader, &Vec::from_iter(selected.iter().map(|it| it.id())))?;
     for generation in selected {
         for object in generation.objects().rev() {
             reader.wait(reader.destination.delete(&object.listed.name))?;
         }
         print_line(format!("Removed generation {}", generation.id()))?;
+    }
+    Ok(())
+}
+
+/// Keeps `verify` from taking the removal of these generations for a loss.
+fn reset_reports(reader: &mut Reader, removed: &[GenerationId]) -> Result<(), Failure> {
+    let catalog = Catalog::new(reader.list()?);
+    for (name, content) in Reports::read(&catalog, reader).without(&catalog, removed) {
+        reader.wait(reader.destination.put(name, content))?;
     }
     Ok(())
 }

@@ -80,6 +80,11 @@ impl Reader {
         })
     }
 
+    /// Makes transient errors fail at once.
+    pub(super) fn stop_retrying(&mut self) {
+        self.retry = None;
+    }
+
     /// Runs a request to the destination.
     pub fn wait<T>(&self, request: impl Future<Output = io::Result<T>>) -> Result<T, Failure> {
         let result = self.runtime.block_on(request);

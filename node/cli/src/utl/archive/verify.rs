@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_client::failure::Failure;
 use quorate_common::{clock, go, to_stderr};
-use quorate_core::archive::{Catalog, Defect, Flaw, Generation, Reports, Restorer, Source};
+use quorate_core::archive::{Catalog, Defect, Flaw, Generation, Report, Reports, Restorer, Source};
 
 use super::list::{print_fork, print_gap};
 use super::print_line;
@@ -20,24 +20,16 @@ pub fn verify(mut reader: Reader, replays: bool, max_age: Option<Duration>) -> R
     for name in &reports.unreadable {
         to_stderr!("Warning: cannot read the member's report {name}");
     }
-    // A report can be newer than the first listing.
-    if reports.ahead_of(&catalog).is_some()
-        && let Some(report) = reports.ahead_of(&reader.catalog()?)
-    {
-        to_stderr!(
-            "Warning: member {} had archived later entries than the archive has; unless you pruned \
-             them, they are lost",
-            report.identity.member
-        );
+    let loss = find_loss(&mut reader, &catalog, &reports)?;
+    if let Some(loss) = loss.as_ref().filter(|_| !replays) {
+        to_stderr!("Warning: {loss}");
     }
     let (objects, defects) = check_objects(&mut reader, &catalog, replays)?;
     let (generations, gaps) = (catalog.generations(), catalog.entry_gaps());
     defects.iter().try_for_each(print_line)?;
     gaps.iter().try_for_each(print_gap)?;
-    if replays {
-        let forks = Restorer::new(catalog.clone(), &mut reader).forks().map_err(failed)?;
-        forks.iter().try_for_each(print_fork)?;
-    }
+    let forks = Restorer::new(catalog.clone(), &mut reader).forks().map_err(failed)?;
+    forks.iter().try_for_each(print_fork)?;
     if let Some(age) = age {
         let age = go::duration(Duration::from_secs(age.as_secs()));
         print_line(format!("Age: {age} since the archive was last known to be current"))?;
@@ -51,9 +43,42 @@ pub fn verify(mut reader: Reader, replays: bool, max_age: Option<Duration>) -> R
     if replays && !gaps.is_empty() {
         return Err(failed(format!("gaps in the archive: {}", gaps.len())));
     }
+    if let Some(loss) = loss.as_ref().filter(|_| replays) {
+        return Err(failed(loss));
+    }
     check_age(age, max_age)?;
-    let generations = generations.len();
-    print_line(format!("The archive is intact (generations: {generations}, objects: {objects})"))
+    let counts = format!("generations: {}, objects: {objects}", generations.len());
+    if !forks.is_empty() {
+        print_line(format!(
+            "No object is corrupted, but the archive has a fork ({counts}). Give each cluster its \
+             own --backup-url, and export with --generation"
+        ))
+    } else if loss.is_some() {
+        print_line(format!("No object is corrupted, but the last entries are missing ({counts})"))
+    } else {
+        print_line(format!("The archive is intact ({counts})"))
+    }
+}
+
+/// Describes the loss of the archive's last entries, if a member's report proves it.
+pub fn find_loss(
+    reader: &mut Reader,
+    catalog: &Catalog,
+    reports: &Reports,
+) -> Result<Option<String>, Failure> {
+    if reports.ahead_of(catalog).next().is_none() {
+        return Ok(None);
+    }
+    // A report can be newer than the first listing.
+    let catalog = reader.catalog()?;
+    let describe = |(name, report): (_, Report)| format!("{} ({name})", report.identity.member);
+    let members = Vec::from_iter(reports.ahead_of(&catalog).map(describe)).join(", ");
+    Ok((!members.is_empty()).then(|| {
+        format!(
+            "entries are lost: these members have reported later entries than the archive has: \
+             {members}. If such a member is gone, or to accept the loss, delete its report"
+        )
+    }))
 }
 
 /// Returns the number of objects that still exist, and the defects.

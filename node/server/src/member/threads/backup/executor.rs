@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quorate_client::destination::Destination;
 use quorate_common::fs::{create_unlinked, remove_if_there, replace_file};
 use quorate_core::archive::coordinator::{Disk, Extent, MARKER, Response, Task};
-use quorate_core::archive::{Request, Upload};
+use quorate_core::archive::{Generation, Request, Upload};
 use quorate_core::router::DiskSpace;
 use tokio::task::block_in_place;
 
@@ -70,6 +70,19 @@ impl Executor {
                 return block_in_place(|| self.read_spool(extent)).map(Response::Segment);
             }
             Task::RemoveSpool => block_in_place(|| *self.spool.lock() = None),
+            Task::ListGenerations => {
+                return self.destination.generations().await.map(Response::Generations);
+            }
+            Task::Inspect(id) => {
+                let listing = self.destination.list(&id.directory()).await?;
+                return Ok(Response::Generation(Generation::of(id, listing)));
+            }
+            Task::Verify(object) => {
+                let content = self.destination.get(&object.listed.name).await?;
+                return Ok(Response::IsIntact(
+                    content.is_some_and(|it| object.verify(&it).is_ok()),
+                ));
+            }
         }
         Ok(Response::Done)
     }

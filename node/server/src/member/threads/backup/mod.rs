@@ -72,6 +72,8 @@ impl Backup {
             lag_ms: status.unarchived_age.as_millis() as u64,
             max_lag_ms: self.max_lag.as_millis() as u64,
             is_history_missing: status.is_history_missing,
+            has_recent_loss: status.has_recent_loss,
+            cannot_list: status.cannot_list,
         })
     }
 }
@@ -82,8 +84,18 @@ fn now(started: Instant) -> Now {
 
 /// Starts archiving if `--backup-url` is set. No entry may be applied until this returns.
 pub fn start(config: &Config, member: &Arc<Member>) -> Result<(), Error> {
-    let Some(flags) = &config.backup else { return Ok(()) };
-    let (url, record) = (flags.destination.to_string(), config.data_dir.join(RECORD));
+    let record = config.data_dir.join(RECORD);
+    let Some(flags) = &config.backup else {
+        if record.exists() {
+            tracing::warn!(
+                "this member has archived before, but --backup-url is not set, so it makes no \
+                 backups; set that flag again, or delete {} to end this warning",
+                record.display()
+            );
+        }
+        return Ok(());
+    };
+    let url = flags.destination.to_string();
     let mut settings = archive::Config::new(member.identity, &config.name, &url);
     (settings.max_lag, settings.retention) = (flags.max_lag, flags.retention);
     settings.quota = u64::try_from(member.space.quota()).ok();
@@ -200,7 +212,8 @@ impl BackupThread {
     fn warn(&mut self, slot: Slot, error: &io::Error) {
         let action = match slot {
             Slot::Archiver(Lane::Log | Lane::Base) => "archive to",
-            Slot::Archiver(Lane::Retention) | Slot::Job(Job::Presence | Job::CrashLoop) => {
+            Slot::Archiver(Lane::Retention)
+            | Slot::Job(Job::Presence | Job::CrashLoop | Job::Survey | Job::BaseCheck) => {
                 "check or remove generations in"
             }
             Slot::Archiver(Lane::Record) | Slot::Job(Job::State) => "record what is archived in",
