@@ -157,6 +157,7 @@ impl DivergenceCheck {
         let timeouts = now.0 / node.config().election_timeout.0;
         Standing {
             is_starting: node.log().commit_index() <= self.committed_at_start.index,
+            follows: node.leader_id().map(|leader| (node.current_term(), leader)),
             leadership: leads_others.then_some(Leadership { term: node.current_term(), timeouts }),
         }
     }

@@ -319,6 +319,12 @@ impl Admission {
         outcome?;
         self.objectors = None;
         self.roster.overruled.remove(&peer);
+        if let Some(known) = self.roster.others.get_mut(&peer)
+            && ours.serves_with(theirs)
+            && ours.knows_directory_of(theirs)
+        {
+            known.start = theirs.from.start;
+        }
         if self.unmet.remove(&peer).is_some_and(|start| start != theirs.from.start) {
             self.restarted_peers.insert(peer);
         }

@@ -100,6 +100,7 @@ impl Hello {
         let removed = removed || is_cut_off;
         let status = Status { promised: true, published, removed, ..Status::default() };
         let reason = match other.from.check(known, status) {
+            Err(Refusal::Copy) if self.serves_with(other) => return None,
             Err(reason) => reason,
             Ok(()) if self.has_outgrown(other) => Refusal::Copy,
             Ok(()) => return None,
@@ -122,6 +123,10 @@ impl Hello {
     /// This also detects a copy that was taken while the member ran.
     pub(super) fn has_outgrown(&self, other: &Self) -> bool {
         other.evidence.sole_voter && self.is_voter() && !other.has_cut_off(self)
+    }
+
+    pub(super) fn serves_with(&self, other: &Self) -> bool {
+        self.evidence.standing.serves_with(other.evidence.standing)
     }
 
     pub(super) fn takes_part(&self) -> bool {

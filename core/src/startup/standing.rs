@@ -10,6 +10,8 @@
 //!   has served       a peer that has served too
 //!   is starting      any peer, except a starting one that it has overruled before
 //! ```
+//! A later copy whose log does not contradict the leader's serves too. It then drops its record of a
+//! peer's forgotten start, because both have caught up with one history.
 
 use alloc::collections::BTreeSet;
 
@@ -27,6 +29,8 @@ pub struct Standing {
     /// It has not *served* yet: no entry was committed since it started.
     /// Earlier releases do not report this.
     pub is_starting: bool,
+    /// Its term, and the leader of that term if it knows one.
+    pub follows: Option<(Term, NodeId)>,
     /// Set if it is the leader of several voters.
     pub leadership: Option<Leadership>,
 }
@@ -41,6 +45,13 @@ pub struct Leadership {
 }
 
 impl Standing {
+    pub(super) fn serves_with(self, peer: Self) -> bool {
+        !self.is_starting
+            && !peer.is_starting
+            && self.follows.is_some()
+            && self.follows == peer.follows
+    }
+
     /// Whether the objection of one `peer` is enough to stop this process.
     pub(super) fn yields_to(self, peer: Self) -> bool {
         self.leadership.is_none() && (self.is_starting || !peer.is_starting)

@@ -25,6 +25,9 @@ pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
     };
     let mut text = format!("voters={} cut-off={}", ids(&evidence.voters), ids(&evidence.cut_off));
     text.extend(evidence.known.map(|known| format!(" known={}", format_start(known.start))));
+    if let Some((term, leader)) = evidence.standing.follows {
+        text.push_str(&format!(" follows={}.{leader}", term.0));
+    }
     if let Some(Leadership { term, timeouts }) = evidence.standing.leadership {
         text.push_str(&format!(" leads={}.{timeouts}", term.0));
     }
@@ -71,6 +74,11 @@ fn parse(text: &str) -> Option<Evidence> {
             ("listening", _) => evidence.listening = true,
             ("sole-voter", _) => evidence.sole_voter = true,
             ("starting", _) => evidence.standing.is_starting = true,
+            ("follows", leader) => {
+                let (term, leader) = leader.split_once('.')?;
+                let leader = NodeId(u64::from_str_radix(leader, 16).ok()?);
+                evidence.standing.follows = Some((Term(term.parse().ok()?), leader));
+            }
             ("leads", leadership) => {
                 let (term, timeouts) = leadership.split_once('.')?;
                 let (term, timeouts) = (Term(term.parse().ok()?), timeouts.parse().ok()?);
@@ -91,7 +99,7 @@ mod tests {
         for text in [
             "voters= cut-off=",
             "voters=1.ff cut-off=3 known=a.2.b removed",
-            "voters=1.2 cut-off= leads=12.340 starting",
+            "voters=1.2 cut-off= follows=12.ff leads=12.340 starting",
             "voters=1 cut-off= known=a.2.b joined connected published listening sole-voter",
         ] {
             let mut headers = HeaderMap::new();

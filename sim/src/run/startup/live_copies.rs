@@ -176,6 +176,36 @@ fn members_that_have_overruled_a_later_copy_can_restart_beside_it() {
 }
 
 #[test]
+fn a_later_copy_that_can_follow_the_leader_accepts_a_restored_follower() {
+    let mut checked = 0;
+    for seed in 0..20 {
+        let mut cluster = bootstrapped(seed, LONG_TAIL);
+        let leader = leader(&cluster).unwrap();
+        let [restored, witness] = [1, 2].map(|offset| (leader + offset) % MEMBERS);
+        // Only the witness sees a start that the restored member then forgets.
+        cluster.machines[restored].kill();
+        let copy = cluster.machines[restored].data.clone();
+        cluster.stalled = Some([restored, leader]);
+        cluster.machines[restored].start(Role::Outsider);
+        cluster.pass(60).unwrap();
+        cluster.machines[witness].kill();
+        cluster.machines[restored].kill();
+        (cluster.machines[restored].data, cluster.stalled) = (copy, None);
+        cluster.machines[restored].start(Role::Outsider);
+        cluster.pass(150).unwrap();
+        if self::leader(&cluster) != Some(leader) {
+            continue;
+        }
+        cluster.machines[witness].start(Role::Outsider);
+        cluster.pass(300).unwrap();
+        assert!(cluster.has_dialed(witness, restored), "seed {seed}");
+        assert!(cluster.has_dialed(restored, witness), "seed {seed}");
+        checked += 1;
+    }
+    assert!(checked > 10, "{checked}");
+}
+
+#[test]
 fn a_later_copy_exits_even_if_it_wins_an_election() {
     let mut wins = 0;
     for seed in 0..20 {
