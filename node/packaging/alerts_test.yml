@@ -249,3 +249,33 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: "a cannot check or remove its old backups, so the archive may grow. Its log has the cause." }
+
+  - name: a failed verification, until one succeeds
+    interval: 1m
+    input_series:
+      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="failed"}', values: 0 1 1 0 }
+      - { series: 'node_systemd_unit_state{instance="b", name="quorate-verify.service", state="inactive"}', values: 1x3 }
+      - { series: 'node_systemd_unit_state{instance="b", name="web.service", state="failed"}', values: 1x3 }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateBackupVerificationFailed
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, name: quorate-verify.service, state: failed }
+            exp_annotations: { summary: "The backup archive failed its verification on a. Run `journalctl -u quorate-verify` there." }
+      - { eval_time: 3m, alertname: QuorateBackupVerificationFailed }
+
+  # The certificate expires after 28 days and 5 minutes, and is renewed after 10 minutes.
+  - name: a certificate in its last 28 days, until it is renewed
+    interval: 1m
+    input_series:
+      - { series: 'tls_certificate_expiry_timestamp_seconds{instance="a", file="/etc/quorate/peer.pem"}', values: 2419500x9 31536000x5 }
+      - { series: 'tls_certificate_expiry_timestamp_seconds{instance="a", file="/etc/quorate/server.pem"}', values: 31536000x15 }
+      - { series: 'tls_certificate_expiry_timestamp_seconds{instance="w", file="/etc/web/server.pem"}', values: 60x15 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: QuorateCertificateExpiring }
+      - eval_time: 6m
+        alertname: QuorateCertificateExpiring
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, file: /etc/quorate/peer.pem }
+            exp_annotations: { summary: "/etc/quorate/peer.pem on a has 28 days of validity left. Renew the certificates." }
+      - { eval_time: 11m, alertname: QuorateCertificateExpiring }

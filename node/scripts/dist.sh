@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Makes what can be installed elsewhere: `make dist`.
 #
-#   dist/quorate-VERSION-linux-ARCH.tar.gz    one program under its four names, a unit for systemd, the licence
+#   dist/quorate-VERSION-linux-ARCH.tar.gz    one program under its four names, the files of node/packaging, the manual
 #   dist/quorate-VERSION-linux-ARCH.oci.tar   the same program as a container image: an archive in OCI's layout
 #
 #   ARCH=amd64   or arm64, which needs its Rust target and C compiler (aarch64-linux-gnu-gcc)
 #   PGO=1        the program of `.cargo/pgo.sh`, which must run on this machine
 #   DIST_DEBUG=1 package a debug build, to test the packaging quickly
+#   DIST_PROGRAM=<path>  package this binary as it is, and build nothing
 #
 # The program is static: it runs on any distribution, and in a container that holds nothing else. Equal
 # commits and tools make equal archives, except with PGO=1: no two runs count the same.
@@ -26,7 +27,9 @@ if ! [ -d "$(rustc --print sysroot)/lib/rustlib/$TARGET" ]; then
   echo "there is no Rust for $TARGET here: rustup target add $TARGET" >&2
   exit 1
 fi
-if [ -z "${PGO:-}" ]; then
+if [ -n "${DIST_PROGRAM:-}" ]; then
+  PROGRAM=$DIST_PROGRAM
+elif [ -z "${PGO:-}" ]; then
   source .cargo/whole.sh
   # Only the final link is static, so the libraries are shared with other builds of the same profile.
   build=(--locked -p quorate-node --bin quorate --features "${FEATURES:-}")
@@ -65,7 +68,9 @@ names() {
 cp "$PROGRAM" "$WORK/program"
 "${OBJCOPY:-objcopy}" --strip-debug "$WORK/program" 2>/dev/null || true # That of another machine may be missing.
 names "$WORK/$NAME"
-install -m 644 node/packaging/{quorate.service,alerts.yml,statefulset.yaml} LICENSE SECURITY.md CHANGELOG.md "$WORK/$NAME"
+install -m 755 node/packaging/quorate-certs "$WORK/$NAME"
+install -m 644 node/packaging/{quorate.service,quorate-verify.{service,timer},alerts.yml,statefulset.yaml} \
+  LICENSE SECURITY.md CHANGELOG.md "$WORK/$NAME"
 install -D -m 644 -t "$WORK/$NAME/docs" docs/*.md docs/growth.svg
 pack "$WORK" "$NAME" | gzip -n >"dist/$NAME.tar.gz"
 
