@@ -102,7 +102,7 @@ impl<'a, S: Source> Search<'_, 'a, S> {
         };
         for rival in &rivals {
             if !self.history.precedes(rival.state, best.state)? {
-                return Ok(Err(self.ambiguous(&rivals)));
+                return Ok(Err(self.ambiguous(&rivals, *rival)));
             }
         }
         // A member that restarted or lagged applies entries that others archived earlier.
@@ -218,14 +218,18 @@ impl<'a, S: Source> Search<'_, 'a, S> {
         Some(core::cmp::min_by_key(offer.state.mark, end, |it| it.id.index))
     }
 
-    fn ambiguous(&self, rivals: &[Offer<'a>]) -> RestoreError<S::Error> {
+    /// `outlier` is a rival that does not lead to the most advanced one.
+    fn ambiguous(&self, rivals: &[Offer<'a>], outlier: Offer<'a>) -> RestoreError<S::Error> {
         let (intact, defective): (Vec<&Offer<'a>>, Vec<_>) =
             rivals.iter().partition(|it| self.within_reach(it) == Some(it.state.mark));
         // A defective copy of an intact state is not the other history.
         let differs = |it: &&&Offer<'a>| {
             !intact.iter().any(|other| other.state.mark.is_same_state(it.state.mark))
         };
-        let other = defective.iter().rfind(differs);
+        let is_outlier =
+            |it: &&&Offer<'a>| it.state.generation.id() == outlier.state.generation.id();
+        let mut others = defective.iter().filter(differs);
+        let other = others.clone().find(is_outlier).or_else(|| others.next_back());
         let defect = other.and_then(|it| self.history.objects.defect(it.state.generation));
         match (defect, &intact[..]) {
             (Some(defect), [only]) => {
