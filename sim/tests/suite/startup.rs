@@ -43,7 +43,7 @@ fn random_seeds_find_that_a_copy_stops_its_original_without_the_probe() {
     assert_eq!(found.run(None), Ok(()));
     for lines in [
         "seed 17; members 3; run-copies 1 crash 36",
-        "members 3; run-copy 2",
+        "seed 1; members 3; run-copy 2",
         "members 3; run-forced-copy 2 partitioned",
         "seed 2; add 3 crash 18; run-copies 1 partitioned crash 5",
     ] {

@@ -88,7 +88,8 @@ impl Advice {
                 ErrorKind::Removed,
                 format_args!(
                     "member {member} was removed from its cluster and is exiting; {root} is no \
-                     longer needed. To rejoin, skipping any step that is already done: {add}"
+                     longer needed, unless the cluster was forced or restored and lacks writes that \
+                     this member has. To rejoin, skipping any step that is already done: {add}"
                 ),
             ),
             Refusal::Removed => format!(
