@@ -3,20 +3,23 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::evidence::Evidence;
-use super::{Kind, Problem};
+use super::{Kind, Micros, Problem};
+use crate::member::request_timeout;
 use crate::store::alarm_name;
-use crate::types::NodeId;
+use crate::types::{NodeId, Ticks, duration};
 
 /// The problems with which a member cannot help to commit a write.
-const DISABLING: [Kind; 6] = [
+const DISABLING: [Kind; 7] = [
     Kind::Stalled,
     Kind::NotServing,
     Kind::HungDisk,
     Kind::FullDisk,
     Kind::Snapshot,
     Kind::Lagging,
+    Kind::Leaderless,
 ];
 
 /// Whether the cluster serves writes.
@@ -42,6 +45,8 @@ pub(super) fn assess(evidence: &Evidence<'_>, problems: &[Problem]) -> (Writes, 
         return unknown("no member has responded");
     } else if evidence.members.is_empty() {
         return unknown("no member has returned the member list");
+    } else if problems.iter().any(|problem| problem.kind == Kind::SeparateClusters) {
+        return unknown("the endpoints belong to separate clusters");
     }
     let is_able = |id: &NodeId| {
         let mut disabling = problems.iter().filter(|it| DISABLING.contains(&it.kind));
@@ -63,6 +68,9 @@ pub(super) fn assess(evidence: &Evidence<'_>, problems: &[Problem]) -> (Writes, 
         };
         if able.clone().filter(|id| evidence.is_alive(*id)).all(waits_for_log) {
             return unavailable("every response waits for a blocked request log");
+        }
+        if let Some(wait) = excessive_commit_wait(evidence) {
+            return unavailable(&format!("they time out, because a commit takes at least {wait}"));
         }
         let tolerance =
             tolerance(evidence, &Vec::from_iter(able.filter(|id| evidence.is_alive(*id))));
@@ -87,6 +95,14 @@ pub(super) fn assess(evidence: &Evidence<'_>, problems: &[Problem]) -> (Writes, 
     } else {
         unknown(&count(following, "a leader is known to reach"))
     }
+}
+
+fn excessive_commit_wait(evidence: &Evidence<'_>) -> Option<Micros> {
+    let leader = evidence.current.get(&evidence.leader?.1)?;
+    let election_timeout = Ticks::from_millis(leader.election_timeout_ms.min(u32::MAX.into()));
+    let wait = Duration::from_millis(leader.commit_wait_ms);
+    let is_excessive = wait > duration(request_timeout(election_timeout));
+    is_excessive.then(|| Micros::from_millis(leader.commit_wait_ms))
 }
 
 fn follows_leader(evidence: &Evidence<'_>, id: NodeId) -> bool {

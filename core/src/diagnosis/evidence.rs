@@ -17,6 +17,7 @@ pub(super) struct Evidence<'a> {
     /// The newest membership. It is empty if no view has one.
     pub members: &'a [Member],
     ids: Vec<NodeId>,
+    voters: Vec<NodeId>,
     pub current: BTreeMap<NodeId, &'a Observation>,
     /// The latest observations, however old.
     pub last: BTreeMap<NodeId, &'a Observation>,
@@ -41,7 +42,7 @@ impl Observation {
     }
 }
 
-fn own(view: &View) -> Option<&Observation> {
+pub(super) fn own(view: &View) -> Option<&Observation> {
     view.observations.iter().find(|it| it.id == view.member_id)
 }
 
@@ -79,7 +80,13 @@ impl<'a> Evidence<'a> {
         let leader = led.map(|it| (it.term, NodeId(it.leader))).max().filter(|(term, id)| {
             current.get(id).is_none_or(|it| it.leader == id.0 || it.term < *term)
         });
-        Self { members, ids, current, last, stalled, leader }
+        // etcd and older releases report no configuration.
+        let configured = current.values().filter(|it| !it.voters.is_empty());
+        let voters = match configured.max_by_key(|it| (it.term, it.commit, it.leader == it.id)) {
+            Some(newest) => newest.voters.iter().copied().map(NodeId).collect(),
+            None => members.iter().filter(|it| !it.is_learner).map(|it| NodeId(it.id)).collect(),
+        };
+        Self { members, ids, voters, current, last, stalled, leader }
     }
 
     /// Returns the members in the order of their names.
@@ -92,7 +99,7 @@ impl<'a> Evidence<'a> {
     }
 
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + Clone {
-        self.members.iter().filter(|member| !member.is_learner).map(|member| NodeId(member.id))
+        self.voters.iter().copied()
     }
 
     pub fn quorum(&self) -> usize {

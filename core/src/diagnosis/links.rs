@@ -3,14 +3,19 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use super::evidence::Evidence;
 use super::{Kind, Micros, Problem, Subject};
+use crate::api::diagnosispb::DialFailure;
 use crate::types::NodeId;
 
-/// A round trip is slow if fewer than this many fit in an election timeout. Bulk data alone can add
-/// an eighth of one.
-const MIN_ROUND_TRIPS: u64 = 5;
+/// The longest supported round trip, in percent of the election timeout, and the same with the queue
+/// of a transfer.
+const MAX_ROUND_TRIP: u64 = 50;
+const MAX_LOADED_ROUND_TRIP: u64 = 75;
+/// The election timeouts in which a member must find the leader.
+const MAX_LEADERLESS: u64 = 3;
 /// The election timeouts for which a follower may lack a committed entry.
 const MAX_LAG: u64 = 4;
 
@@ -83,7 +88,8 @@ pub(super) fn add_problems(evidence: &Evidence<'_>, problems: &mut Vec<Problem>)
         };
         let is_slowness = |it: &Problem| matches!(it.kind, Kind::SlowDisk | Kind::SlowLink);
         if !problems.iter().any(explains) {
-            problems.extend(lagging(evidence, id).or_else(|| unobserved(evidence, id)));
+            let problem = lagging(evidence, id).or_else(|| unobserved(evidence, id));
+            problems.extend(problem.or_else(|| leaderless(evidence, id)));
         } else if problems.iter().filter(|it| explains(it)).all(is_slowness) {
             // A slow member still helps to commit writes, unless it lags.
             let is_active = evidence.progress(id).is_some_and(|it| it.is_active);
@@ -117,7 +123,10 @@ fn unreachable(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
     let contact = contact.map_or("no contact so far".into(), |millis| {
         format!("last contact {} ago", Micros::from_millis(millis))
     });
-    let rest = if evidence.current.contains_key(&id) {
+    let directions = witnesses.iter().flat_map(|witness| [(*witness, id), (id, *witness)]);
+    let rest = if let Some(cause) = dial_failure(evidence, directions) {
+        format!(" ({contact}): {cause}")
+    } else if evidence.current.contains_key(&id) {
         ", although it is running; check the network, its peer URLs and certificates, and its disk"
             .into()
     } else {
@@ -132,11 +141,45 @@ fn unreachable(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
     Some(Problem { kind: Kind::Unreachable, subject, text })
 }
 
+/// Explains the most specific failure with which one member has dialed another.
+fn dial_failure(
+    evidence: &Evidence<'_>,
+    directions: impl Iterator<Item = (NodeId, NodeId)>,
+) -> Option<String> {
+    let failures = directions
+        .filter_map(|(from, to)| Some((evidence.link(from, to)?.dial_failure(), from, to)));
+    let (failure, from, to) = failures.min_by_key(|(failure, ..)| Reverse(*failure))?;
+    let cause = match failure {
+        // A member that has exited refuses connections too.
+        DialFailure::Refused if evidence.current.contains_key(&to) => {
+            "refuses connections, although it is running; compare it with --listen-peer-urls"
+        }
+        DialFailure::None | DialFailure::Refused => return None,
+        DialFailure::Unresolved => "has a host name that does not resolve; check DNS",
+        DialFailure::Tls => {
+            "fails the TLS handshake; check its scheme, and the peer certificates and CAs of both"
+        }
+        DialFailure::NotAPeerPort => "leads to etcd, or to no peer port; check what listens there",
+        DialFailure::OtherCluster => {
+            "leads to a member with another cluster ID; compare the --initial-cluster and \
+             --initial-cluster-token with which they first started"
+        }
+        DialFailure::OtherMember => "leads to another member ID; check `ctl member list`",
+        DialFailure::DataDirectory => {
+            "leads to a data directory that contradicts the caller's; see the log output of both"
+        }
+    };
+    Some(format!("from {}, the peer URL of {} {cause}", evidence.name(from), evidence.name(to)))
+}
+
 fn partition(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> String {
     let is_silent = |to, from| {
         let (own, link) = (evidence.current.get(&to)?, evidence.link(to, from)?);
         Some(link.last_contact_ms.is_none_or(|millis| own.exceeds(millis, 1)))
     };
+    let remedy = dial_failure(evidence, [(a, b), (b, a)].into_iter());
+    let remedy =
+        remedy.as_deref().unwrap_or("check the routes and firewalls between their peer URLs");
     let (silence, a, b) =
         (is_silent(a, b).zip(is_silent(b, a)), evidence.name(a), evidence.name(b));
     let what = match silence {
@@ -144,20 +187,20 @@ fn partition(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> String {
         Some((false, true)) => format!("{b} receives nothing from {a}"),
         Some(_) | None => format!("{a} and {b} cannot communicate"),
     };
-    format!(
-        "{what}, but both reach other members (a partial partition); check the routes and \
-         firewalls between their peer URLs."
-    )
+    format!("{what}, but both reach other members (a partial partition); {remedy}.")
 }
 
 fn slowness(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> Option<String> {
     let slow_round_trip = |observer: &NodeId| {
         let (time, own) = (round_trip(evidence, a, b)?, evidence.current.get(observer)?);
         let timeout = Micros::from_millis(own.election_timeout_ms);
-        (timeout.0 > 0 && time.0 > timeout.0 / MIN_ROUND_TRIPS).then(|| {
+        let has_load =
+            evidence.link(a, b).into_iter().chain(evidence.link(b, a)).any(|it| it.has_load);
+        let percent = if has_load { MAX_LOADED_ROUND_TRIP } else { MAX_ROUND_TRIP };
+        (timeout.0 > 0 && time.0 > timeout.0 / 100 * percent).then(|| {
             format!(
                 "a round trip takes {time}; check the network, or raise --election-timeout from \
-                 {timeout} to ten round trips"
+                 {timeout} to more than two round trips"
             )
         })
     };
@@ -192,6 +235,19 @@ fn lagging(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
         evidence.name(leader)
     );
     Some(Problem { kind: Kind::Lagging, subject: Subject::Links(id, [leader].into()), text })
+}
+
+fn leaderless(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
+    let ((_, leader), own) = (evidence.leader?, evidence.current.get(&id)?);
+    // etcd reports no duration.
+    let has_lasted = own.election_timeout_ms == 0 || own.exceeds(own.leaderless_ms, MAX_LEADERLESS);
+    let text = format!(
+        "{} knows no leader, although {} leads; check its log output and the network.",
+        evidence.name(id),
+        evidence.name(leader)
+    );
+    let subject = Subject::Links(id, [leader].into());
+    (own.leader == 0 && has_lasted).then_some(Problem { kind: Kind::Leaderless, subject, text })
 }
 
 fn unobserved(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {

@@ -46,6 +46,9 @@ pub struct MemberRow {
     pub free_bytes: Option<u64>,
     pub used_bytes: Option<u64>,
     pub quota_bytes: Option<u64>,
+    pub uptime: Option<Micros>,
+    /// `off`, `current` or `failing`.
+    pub backup: Option<&'static str>,
 }
 
 impl MemberRow {
@@ -84,6 +87,12 @@ impl MemberRow {
             free_bytes: own.and_then(|it| it.free_bytes),
             used_bytes: own.and_then(|it| it.used_bytes),
             quota_bytes: own.and_then(|it| it.quota_bytes),
+            uptime: own.filter(|it| it.process != 0).map(|it| Micros::from_millis(it.uptime_ms)),
+            backup: own.filter(|it| it.election_timeout_ms > 0).map(|it| match it.backup {
+                None => "off",
+                Some(_) if backup(it).is_some() => "failing",
+                Some(_) => "current",
+            }),
         }
     }
 }
@@ -103,6 +112,8 @@ pub(super) fn problems(evidence: &Evidence<'_>) -> Vec<Problem> {
             findings.extend(all.into_iter().flatten());
             findings.extend(certificate("client", own.client_certificate_seconds));
             findings.extend(certificate("peer", own.peer_certificate_seconds));
+            findings.extend(own.has_invalid_client_tls.then(|| invalid_tls("client")));
+            findings.extend(own.has_invalid_peer_tls.then(|| invalid_tls("peer")));
         }
         problems.extend(findings.into_iter().map(|(kind, text)| {
             let text = format!("{} {text}.", evidence.name(id));
@@ -215,6 +226,14 @@ fn certificate(port: &str, seconds: Option<i64>) -> Option<Finding> {
         "has a certificate or CA for its {port} port that {when}; replace the file, which needs no restart"
     );
     Some((Kind::Certificate, text))
+}
+
+fn invalid_tls(port: &str) -> Finding {
+    let text = format!(
+        "cannot load a changed certificate, key, CA or CRL for its {port} port, and would not \
+         start again; fix the file that its log output names"
+    );
+    (Kind::Certificate, text)
 }
 
 fn alarms(evidence: &Evidence<'_>) -> impl Iterator<Item = Problem> {

@@ -12,17 +12,20 @@
 //! - Unknown is not healthy.
 
 mod availability;
+mod clocks;
 mod evidence;
 mod links;
 mod members;
 mod observer;
 mod samples;
+mod separation;
 mod words;
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use self::availability::Writes;
+pub use self::clocks::MAX_CLOCK_OFFSET_MS;
 use self::evidence::Evidence;
 pub use self::links::{LinkRow, LinkState};
 pub use self::members::MemberRow;
@@ -63,6 +66,7 @@ pub enum Subject {
 /// The kinds of problems, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Kind {
+    SeparateClusters,
     Alarm,
     Unreachable,
     Stalled,
@@ -74,12 +78,14 @@ pub enum Kind {
     SlowLink,
     Snapshot,
     Lagging,
+    Leaderless,
     Unobserved,
     BlockedLog,
     ResponseMemory,
     Quota,
     Backup,
     Certificate,
+    Clock,
     MixedReleases,
 }
 
@@ -89,6 +95,8 @@ pub fn diagnose(views: &[View]) -> Diagnosis {
     let evidence = &Evidence::new(views);
     let mut problems = members::problems(evidence);
     links::add_problems(evidence, &mut problems);
+    problems.extend(clocks::problems(evidence));
+    problems.extend(separation::problem(views, evidence));
     problems.sort_by_key(|problem| problem.kind);
     let (writes, summary) = availability::assess(evidence, &problems);
     let members = evidence.ids().map(|id| MemberRow::new(evidence, id)).collect();
@@ -112,6 +120,7 @@ impl Kind {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
+            Self::SeparateClusters => "separate_clusters",
             Self::Alarm => "alarm",
             Self::Unreachable => "unreachable",
             Self::Stalled => "stalled",
@@ -123,12 +132,14 @@ impl Kind {
             Self::SlowLink => "slow_link",
             Self::Snapshot => "snapshot",
             Self::Lagging => "lagging",
+            Self::Leaderless => "leaderless",
             Self::Unobserved => "unobserved",
             Self::BlockedLog => "blocked_log",
             Self::ResponseMemory => "response_memory",
             Self::Quota => "quota",
             Self::Backup => "backup",
             Self::Certificate => "certificate",
+            Self::Clock => "clock",
             Self::MixedReleases => "mixed_releases",
         }
     }

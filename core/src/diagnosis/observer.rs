@@ -16,6 +16,8 @@ use crate::types::{Index, NodeId, Term, Ticks};
 const SILENCE: u64 = 2;
 const WINDOW: u64 = 5;
 const FSYNC_VALIDITY: u64 = 10;
+/// The largest `--election-timeout`.
+const MAX_ELECTION_TIMEOUT: u64 = 50_000;
 
 /// Follows consensus and the links of one member.
 #[derive(Debug, Default)]
@@ -24,6 +26,9 @@ pub struct Observer {
     election_timeout: u64,
     next_observation: u64,
     leader: (Term, Option<NodeId>),
+    /// When it last knew a leader.
+    led_at: u64,
+    commit_wait: CommitWait,
     peers: BTreeMap<NodeId, Peer>,
     /// The durations of WAL batches, and when the last one finished on the clock of consensus.
     batches: Samples,
@@ -39,9 +44,36 @@ struct Peer {
     /// When it last showed that it receives from this member.
     last_response: Option<u64>,
     is_up: bool,
+    /// The peer's own election timeout, on which the intervals of its messages depend.
+    election_timeout: u64,
+    last_load: Option<u64>,
     round_trips: Samples,
     /// A committed index that this follower lacks, and since when.
     missing: Option<(Index, u64)>,
+}
+
+/// Times one uncommitted entry of a leader after another.
+#[derive(Debug, Default)]
+struct CommitWait {
+    /// The entry, and when it was the last one.
+    pending: Option<(Index, u64)>,
+    /// How long the one before it took, if there has been a backlog ever since.
+    previous: u64,
+}
+
+impl CommitWait {
+    fn update(&mut self, commit: Index, last: Index, now: u64) {
+        if commit >= last {
+            *self = Self::default();
+        } else if self.pending.is_none_or(|(index, _)| index <= commit) {
+            self.previous = self.pending.map_or(0, |(_, since)| now - since);
+            self.pending = Some((last, now));
+        }
+    }
+
+    fn at_least(&self, now: u64) -> u64 {
+        self.pending.map_or(0, |(_, since)| self.previous.max(now - since))
+    }
 }
 
 fn millis(ticks: Ticks) -> u64 {
@@ -61,12 +93,23 @@ impl Observer {
         if channel.round_trip.is_some() || channel.is_older {
             peer.last_response = Some(self.now);
         }
+        if channel.transit.is_some_and(|it| it.is_sending || it.is_receiving) {
+            peer.last_load = Some(self.now);
+        }
         if !peer.is_up {
             // The first response after an outage measures the outage.
             peer.round_trips = Samples::default();
         } else if let Some(sample) = channel.round_trip {
             let window = WINDOW * self.election_timeout;
             peer.round_trips.push(self.now, sample.as_micros() as u64, window);
+        }
+    }
+
+    /// Takes the peers' election timeouts from their observations.
+    pub fn learn_timeouts(&mut self, observations: &Observations) {
+        for (id, peer) in &mut self.peers {
+            let theirs = observations.0.get(&id.0).map(|(it, _)| it.election_timeout_ms);
+            peer.election_timeout = theirs.unwrap_or(0).min(MAX_ELECTION_TIMEOUT);
         }
     }
 
@@ -79,8 +122,14 @@ impl Observer {
         let (now, timeout, commit) = (self.now, self.election_timeout, node.log().commit_index());
         let leader = (node.current_term(), node.leader_id());
         let mut is_due = replace(&mut self.leader, leader) != leader;
+        if node.leader_id().is_some() {
+            self.led_at = now;
+        }
+        let last = if node.is_leader() { node.log().last().index } else { commit };
+        self.commit_wait.update(commit, last, now);
         self.peers.retain(|_, peer| replace(&mut peer.is_listed, false));
         for (id, peer) in &mut self.peers {
+            let timeout = timeout.max(peer.election_timeout);
             let is_within =
                 |at: Option<u64>, timeouts| at.is_some_and(|at| now - at <= timeouts * timeout);
             // An idle channel requests one response per election timeout.
@@ -131,6 +180,9 @@ impl Observer {
             write_wait_ms: write_wait,
             apply_wait_ms: millis(disks.apply_wait()),
             is_below_reserve: !disks.has_space(),
+            voters: consensus.raft_node().membership().voters.iter().map(|id| id.0).collect(),
+            leaderless_ms: self.now - self.led_at,
+            commit_wait_ms: self.commit_wait.at_least(self.now),
             ..Observation::default()
         }
     }
@@ -149,6 +201,9 @@ impl Observer {
                 missing: node.log().commit_index().0.saturating_sub(progress.match_index().0),
                 missing_ms: peer.missing.map_or(0, |(_, since)| self.now - since),
             }),
+            has_load: (peer.last_load)
+                .is_some_and(|at| self.now - at <= WINDOW * self.election_timeout),
+            ..Link::default()
         }
     }
 }

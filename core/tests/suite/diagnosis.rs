@@ -1,8 +1,8 @@
 //! The diagnosis of several faults at once, and of those that the simulator does not have.
 
-use quorate_core::api::diagnosispb::{Backup, Link, Observation, Progress, View};
+use quorate_core::api::diagnosispb::{Backup, DialFailure, Link, Observation, Progress, View};
 use quorate_core::api::etcdserverpb::{AlarmMember, Member};
-use quorate_core::diagnosis::{Diagnosis, diagnose};
+use quorate_core::diagnosis::{Diagnosis, Writes, diagnose};
 
 /// Members 1 to `size`, named from `a`, of which the first leads.
 struct Cluster(Vec<Observation>, Vec<Member>);
@@ -124,5 +124,54 @@ fn sentences() {
         it.0[0].backup = Some(Backup { cannot_list: true, ..Backup::default() });
         it.0[1].backup = Some(Backup { has_recent_loss: true, ..Backup::default() });
     });
+    case("an added member that has not started is no voter", 4, &[1], |it| {
+        it.cut(&[(1, 4), (2, 4), (3, 4)]);
+        it.0.iter_mut().for_each(|it| it.voters = vec![1, 2, 3]);
+    });
+    case("a member that has just lost its leader", 3, &[1], |it| it.0[2].leader = 0);
+    case("a member that stays leaderless", 3, &[1], |it| {
+        (it.0[2].leader, it.0[2].leaderless_ms) = (0, 4000);
+    });
+    case("writes that time out", 3, &[2], |it| it.0[0].commit_wait_ms = 8000);
+    case("a supported and an unsupported round trip", 3, &[1], |it| {
+        for link in it.0.iter_mut().flat_map(|it| &mut it.links) {
+            link.round_trip_us = Some(490_000);
+        }
+        it.0[1].links[1].round_trip_us = Some(600_000);
+        it.0[2].links[1].round_trip_us = Some(600_000);
+    });
+    case("another cluster token", 3, &[1], |it| {
+        it.cut(&[(1, 3), (2, 3)]);
+        it.0[0].links[1].set_dial_failure(DialFailure::Refused);
+        it.0[1].links[1].set_dial_failure(DialFailure::OtherCluster);
+    });
+    case("a certificate that one peer rejects", 3, &[1], |it| {
+        it.cut(&[(2, 3)]);
+        it.0[2].links[1].set_dial_failure(DialFailure::Tls);
+    });
+    case("a failed reload", 3, &[1], |it| it.0[1].has_invalid_peer_tls = true);
+    case("a fast clock", 3, &[1], |it| {
+        it.0[..2].iter_mut().for_each(|it| it.links[1].clock_lead_ms = 7_200_000);
+    });
+    case("a slow clock", 3, &[1], |it| {
+        it.0[2].links.iter_mut().for_each(|it| it.clock_lead_ms = 5000);
+    });
     insta::assert_snapshot!(text);
+}
+
+#[test]
+fn two_processes_of_one_member_are_separate_clusters_unless_one_followed_the_other() {
+    for (member_id, uptime_ms, age_ms, is_separate) in
+        [(1, 10, 0, true), (2, 60_000, 200, true), (2, 500, 900, false)]
+    {
+        let Cluster(mut observations, members) = Cluster::new(3);
+        (observations[0].process, observations[0].uptime_ms) = (7, uptime_ms);
+        let first = View { member_id: 1, observations, members, ..View::default() };
+        let mut second = View { member_id, ..first.clone() };
+        let twin = &mut second.observations[0];
+        (twin.process, twin.uptime_ms, twin.age_ms) = (8, 60_000, age_ms);
+        assert!(diagnose(&[first.clone(), first.clone()]).problems.is_empty());
+        let Diagnosis { writes, problems, .. } = diagnose(&[first, second]);
+        assert_eq!([writes == Writes::Unknown, problems.len() == 1], [is_separate; 2]);
+    }
 }

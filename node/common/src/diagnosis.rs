@@ -10,7 +10,7 @@ use crate::go;
 pub const VIEW_PATH: &str = "/quoratepb.Diagnostics/View";
 
 /// The titles of [`cells`].
-pub const TITLES: [&str; 10] = [
+pub const TITLES: [&str; 12] = [
     "NAME",
     "ID",
     "ROLE",
@@ -21,10 +21,12 @@ pub const TITLES: [&str; 10] = [
     "FSYNC",
     "DISK FREE",
     "QUOTA USED",
+    "UPTIME",
+    "BACKUP",
 ];
 
 /// Formats a member's row.
-pub fn cells(row: &MemberRow) -> [String; 10] {
+pub fn cells(row: &MemberRow) -> [String; 12] {
     let time = |time: Option<Micros>| time.map(|time| time.to_string());
     let used = row.used_bytes.map(|used| {
         let percent = row.quota_bytes.and_then(|quota| used.saturating_mul(100).checked_div(quota));
@@ -41,6 +43,8 @@ pub fn cells(row: &MemberRow) -> [String; 10] {
         time(row.fsync),
         row.free_bytes.map(go::size),
         used,
+        time(row.uptime),
+        row.backup.map(str::to_owned),
     ]
     .map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
 }
@@ -69,6 +73,8 @@ pub fn to_json(diagnosis: &Diagnosis) -> Value {
             "disk_free_bytes": row.free_bytes,
             "used_bytes": row.used_bytes,
             "quota_bytes": row.quota_bytes,
+            "uptime_seconds": seconds(row.uptime),
+            "backup": row.backup,
         })
     });
     let links = diagnosis.links.iter().map(|link| {

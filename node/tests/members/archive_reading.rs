@@ -107,9 +107,9 @@ fn a_member_that_has_archived_warns_without_its_url() {
         member.run();
         member.stop("TERM");
         fs::remove_file(member.data.join("member/generations")).ok();
-        member.log().matches("--backup-url is not set").count()
+        member.log().contains("--backup-url is not set")
     });
-    assert_eq!(warnings, [1, 1], "the log output accumulates");
+    assert_eq!(warnings, [true, false]);
 }
 
 #[test]

@@ -171,6 +171,50 @@ fn an_expiring_certificate_is_reported_until_it_is_replaced() {
     wait_for(|| status(None), 9, "no member has responded");
     ca.issue("member", &LOCAL);
     wait_for(|| status(Some("member")), 0, "tolerates 0");
+
+    ca.issue("client", &LOCAL);
+    std::fs::copy(ca.path("client.crt"), ca.path("member.crt")).unwrap();
+    wait_for(|| status(Some("client")), 8, "cannot load a changed certificate");
+    ca.issue("member", &LOCAL);
+    wait_for(|| status(Some("client")), 0, "tolerates 0");
+}
+
+#[test]
+fn a_peer_with_another_token_is_named() {
+    let mut members = Server::cluster(3);
+    let other = members.pop().unwrap().with_instead("--initial-cluster-token=typo");
+    members.push(other);
+    members.iter_mut().for_each(Server::start);
+    wait_for_status(&members[0], 8, "the peer URL of m2 leads to a member with another cluster ID");
+}
+
+#[test]
+fn a_peer_with_a_certificate_of_another_ca_is_named() {
+    let cas = [TestCa::new("ours"), TestCa::new("other")];
+    let flags = cas.each_ref().map(|ca| {
+        ca.issue("member", &LOCAL);
+        ca.mtls_flags("member")
+    });
+    let mut members = tls::members(3, &flags[0].each_ref().map(String::as_str));
+    let other = flags[1].iter().fold(members.pop().unwrap(), |it, flag| it.with_instead(flag));
+    members.push(other);
+    members.iter_mut().for_each(Server::start);
+    let url = tls::secure(&members[0].client_url);
+    let status = || cas[0].command(&QUORATE, &url, Some("member"), "status");
+    wait_for(status, 8, "the peer URL of m2 fails the TLS handshake");
+}
+
+#[test]
+fn separate_clusters_with_equal_ids_are_not_healthy() {
+    // Both advertise one peer URL, as with the default flags on two machines.
+    let (first, second) = (Server::single(), Server::single());
+    let second = second.with_instead(&format!("--initial-advertise-peer-urls={}", first.peer_url));
+    let second = second.without("--initial-cluster").without("--initial-cluster-token");
+    let first = first.without("--initial-cluster").without("--initial-cluster-token");
+    let mut members = [first, second];
+    crate::common::cluster::start_all(&mut members);
+    let both = format!("status --endpoints {}", members[1].client_url);
+    wait_for(|| ctl(&members[0], &both), 9, "separate clusters with the same ID");
 }
 
 #[test]

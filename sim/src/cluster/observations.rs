@@ -30,6 +30,7 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
     if !observing.observer.tick(ticks, &running.consensus) {
         return;
     }
+    observing.observer.learn_timeouts(&observing.observations);
     let own = observing.observer.observe(&running.consensus, None);
     for peer in 0..cluster.hosts.len() {
         streams::send_frame(cluster, member, peer, streams::Frame::Observation(own.clone().into()));

@@ -23,9 +23,10 @@ impl LastingFault {
             {
                 (*start, classify(what, settings)?)
             }
+            // Half of an election timeout is supported, and the load's queue may add a quarter.
             ([], [slow])
-                if slow.latency.saturating_mul(4 * slow.links.len() as u64)
-                    > settings.election_timeout =>
+                if slow.latency.saturating_mul(slow.links.len() as u64)
+                    > settings.election_timeout / 4 * 3 =>
             {
                 (0, (ends(&slow.links)?, &[Kind::SlowLink][..]))
             }

@@ -260,8 +260,8 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "diagnosis_check" => needs(all.bulk_fragments && all.disk_reports, "bulk-fragments on and disk-reports on")
             .and(needs(all.members >= 3 && all.spare_machines == 0, "three members and no spare machines"))
             .and(needs(
-                LastingFault::of(plan).is_some() || plan.faults.len() + plan.latencies.len() == 0,
-                "no fault, one link with a slow round trip, or one crash, pause, stall, partition or disk fault of a numbered member or link, \"at\" a time and until the end",
+                LastingFault::of(plan).is_some() || (plan.faults.is_empty() && plan.latencies.len() <= 1),
+                "no fault, one link with a long round trip, or one crash, pause, stall, partition or disk fault of a numbered member or link, \"at\" a time and until the end",
             )),
         "isolation_check" => needs(all.disk_reports, "disk-reports on")
             .and(needs(all.members >= 3 && !all.has_alarms(), "three members and no alarms"))

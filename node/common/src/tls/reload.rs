@@ -6,6 +6,7 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -25,14 +26,14 @@ pub struct Reloaded<T> {
     files: Vec<PathBuf>,
     load: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
     value: Mutex<Arc<T>>,
+    /// Whether the last reload failed.
+    has_failed: AtomicBool,
     /// Locked during a check.
     state: Arc<tokio::sync::Mutex<State>>,
 }
 
 struct State {
     stamps: Vec<Stamp>,
-    /// Whether the last reload failed.
-    has_failed: bool,
     last_check: Instant,
 }
 
@@ -45,9 +46,16 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     ) -> Result<Arc<Self>, String> {
         // Before the files are read, so that no change is missed.
         let (stamps, last_check) = (stamps(&files), Instant::now());
-        let state = Arc::new(State { stamps, has_failed: false, last_check }.into());
+        let state = Arc::new(State { stamps, last_check }.into());
         let value = Mutex::new(Arc::new(load()?));
-        Ok(Arc::new(Self { name, files, load: Box::new(load), value, state }))
+        Ok(Arc::new(Self {
+            name,
+            files,
+            load: Box::new(load),
+            value,
+            has_failed: false.into(),
+            state,
+        }))
     }
 
     /// Returns the value, reloading it first if necessary.
@@ -68,14 +76,19 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         Arc::clone(&self.value.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Whether the files were invalid at the last [`Self::get`].
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
     fn reload_if_needed(&self, state: &mut State) {
         let before = std::mem::replace(&mut state.stamps, stamps(&self.files));
         let has_changed = before != state.stamps;
-        if !has_changed && !state.has_failed {
+        if !has_changed && !self.has_failed() {
             return;
         }
         let loaded = (self.load)();
-        state.has_failed = loaded.is_err();
+        self.has_failed.store(loaded.is_err(), Ordering::Relaxed);
         match loaded {
             Ok(value) => {
                 *self.value.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
@@ -100,7 +113,7 @@ fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::sync::atomic::AtomicU32;
 
     use super::*;
 

@@ -43,6 +43,14 @@ impl Server {
         self.config.get().await.1
     }
 
+    /// Returns whether a file has changed, but cannot be loaded.
+    #[doc(hidden)]
+    pub async fn has_invalid_file(&self) -> bool {
+        self.revoked.refresh().await;
+        self.config.get().await;
+        self.config.has_failed() || self.revoked.has_failed()
+    }
+
     /// Performs the TLS handshake, and verifies the client's address if configured.
     pub async fn accept(&self, stream: Stream) -> Result<Stream, String> {
         self.revoked.refresh().await;

@@ -64,6 +64,10 @@ impl Revocations {
         }
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.0.as_ref().is_some_and(|revoked| revoked.has_failed())
+    }
+
     fn contains(&self, serial: &IssuerAndSerial) -> bool {
         self.0.as_ref().is_some_and(|revoked| revoked.current().contains(serial))
     }

@@ -2,6 +2,7 @@
 //!
 //! A view comes from memory. Reading it needs neither the store, the disk nor the consensus thread.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -9,9 +10,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use quorate_common::tls::server::SharedServer;
 use quorate_common::{clock, logging, version};
-use quorate_core::api::diagnosispb::{Backup, Observation, View};
+use quorate_core::api::diagnosispb::{Backup, DialFailure, Observation, View};
 use quorate_core::api::etcdserverpb::{self, AlarmMember};
-use quorate_core::diagnosis::{Observations, Observer};
+use quorate_core::diagnosis::{MAX_CLOCK_OFFSET_MS, Observations, Observer};
 use quorate_core::member::Consensus;
 use quorate_core::types::{Index, NodeId};
 use quorate_core::wal::Identity;
@@ -21,13 +22,16 @@ use tokio::time::{sleep, timeout};
 use super::requests::LogRequests;
 use super::waiting::NEEDS_STORE;
 use crate::member::Member;
+use crate::member::threads::random_id;
 
 /// How long a request waits for a new observation, before it takes the previous one.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(100);
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(2);
+const CLOCK_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 pub struct ClusterView {
     identity: Identity,
+    process: u64,
     started: Instant,
     state: Mutex<State>,
     is_requested: AtomicBool,
@@ -46,6 +50,16 @@ struct State {
     backup: Option<Backup>,
     /// The Unix times at which the certificates of the client and the peer port expire.
     expiries: [Option<i64>; 2],
+    has_invalid_tls: [bool; 2],
+    peers: BTreeMap<NodeId, PeerEvidence>,
+}
+
+/// What the connections to one peer have shown.
+#[derive(Default)]
+struct PeerEvidence {
+    dial_failure: DialFailure,
+    clock_lead_ms: u64,
+    clock_logged_at: Option<Instant>,
 }
 
 /// A leader's progress with one follower.
@@ -64,7 +78,8 @@ impl ClusterView {
         remove_urls(&mut members);
         let state = Mutex::new(State { members, ..State::default() });
         let (is_requested, published, last_fsync) = Default::default();
-        Self { identity, started: Instant::now(), state, is_requested, published, last_fsync }
+        let (process, started) = (random_id(), Instant::now());
+        Self { identity, process, started, state, is_requested, published, last_fsync }
     }
 
     pub async fn get(&self) -> View {
@@ -99,8 +114,23 @@ impl ClusterView {
         self.last_fsync.store(duration.as_nanos() as u64, Ordering::Relaxed);
     }
 
+    pub fn on_dial(&self, peer: NodeId, failure: DialFailure) {
+        self.state.lock().peers.entry(peer).or_default().dial_failure = failure;
+    }
+
     pub fn receive(&self, from: NodeId, observation: Observation) {
-        self.state.lock().observations.receive(from, observation, self.started.elapsed());
+        let lead_ms = u64::try_from(observation.unix_ms.saturating_sub(clock::now())).unwrap_or(0);
+        let mut state = self.state.lock();
+        state.observations.receive(from, observation, self.started.elapsed());
+        let peer = state.peers.entry(from).or_default();
+        peer.clock_lead_ms = lead_ms;
+        let is_due = peer.clock_logged_at.is_none_or(|at| at.elapsed() >= CLOCK_WARNING_INTERVAL);
+        if lead_ms > MAX_CLOCK_OFFSET_MS && is_due {
+            peer.clock_logged_at = Some(Instant::now());
+            drop(state);
+            let lead = Duration::from_millis(lead_ms);
+            tracing::warn!(peer = %from, "high clock drift: a peer's clock is {lead:?} ahead of ours");
+        }
     }
 
     /// Makes this member's observation, and returns it.
@@ -108,7 +138,7 @@ impl ClusterView {
         &self,
         member: &Member,
         consensus: &Consensus,
-        observer: &Observer,
+        observer: &mut Observer,
     ) -> Observation {
         self.is_requested.store(false, Ordering::Relaxed);
         let fsync = Duration::from_nanos(self.last_fsync.load(Ordering::Relaxed));
@@ -125,7 +155,14 @@ impl ClusterView {
         }
         state.backup = member.backup.get().and_then(|it| it.observe()).or(state.backup);
         let [client, peer] = state.expiries.map(|at| Some(at? - clock::now() / 1000));
-        let own = Observation {
+        observer.learn_timeouts(&state.observations);
+        let [has_invalid_client_tls, has_invalid_peer_tls] = state.has_invalid_tls;
+        let mut own = Observation {
+            process: self.process,
+            uptime_ms: self.started.elapsed().as_millis() as u64,
+            unix_ms: clock::now(),
+            has_invalid_client_tls,
+            has_invalid_peer_tls,
             release: version::OWN.to_owned(),
             free_bytes: Some(data.free.min(wal.free)).filter(|free| *free < u64::MAX),
             used_bytes: Some(in_use),
@@ -143,6 +180,12 @@ impl ClusterView {
             ),
             ..observer.observe(consensus, Some(fsync).filter(|it| !it.is_zero()))
         };
+        state.peers.retain(|peer, _| own.links.iter().any(|link| link.peer == peer.0));
+        for link in &mut own.links {
+            let Some(peer) = state.peers.get(&NodeId(link.peer)) else { continue };
+            link.set_dial_failure(peer.dial_failure);
+            link.clock_lead_ms = if link.is_up { peer.clock_lead_ms } else { 0 };
+        }
         state.observations.set_own(own.clone(), self.started.elapsed());
         state.followers =
             Vec::from_iter(consensus.raft_node().followers().map(|(id, it)| Follower {
@@ -168,8 +211,9 @@ pub async fn follow_certificates(member: Arc<Member>, ports: [Option<SharedServe
     while ports.iter().any(Option::is_some) {
         for (index, port) in ports.iter().enumerate() {
             let Some(port) = port else { continue };
-            let expiry = port.expiry().await;
-            member.view.state.lock().expiries[index] = expiry;
+            let (expiry, is_invalid) = (port.expiry().await, port.has_invalid_file().await);
+            let mut state = member.view.state.lock();
+            (state.expiries[index], state.has_invalid_tls[index]) = (expiry, is_invalid);
         }
         sleep(CERTIFICATE_INTERVAL).await;
     }

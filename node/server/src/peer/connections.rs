@@ -29,7 +29,7 @@ use tokio::time::sleep;
 use super::dial::Established;
 use super::handshake::OTHER_CLUSTER;
 use super::reader::Reader;
-use super::{acceptor, dial, probe};
+use super::{acceptor, dial, dial_failure, probe};
 use crate::link::frames::{Framing, Probe};
 use crate::link::writer::{Sink, Writer};
 use crate::link::{Link, Route};
@@ -244,7 +244,10 @@ impl PeerConnections {
         // The URLs may have just changed. The next attempt then uses a new one.
         let url = urls.get(address).map_or("", String::as_str);
         let reached = || self.step(Input::Reached(attempt));
-        match dial::connect(url, &self.link, &self.member, reached).await {
+        let result = dial::connect(url, &self.link, &self.member, reached).await;
+        let failure = result.as_ref().err().map(dial_failure::classify);
+        self.member.view.on_dial(self.link.peer, failure.unwrap_or_default());
+        match result {
             Ok(established) => self.serve(ConnectionId::Dialled(attempt), established).await,
             Err(error) => self.fail_attempt(attempt, error),
         }

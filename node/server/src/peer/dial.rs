@@ -24,7 +24,7 @@ use crate::member::Member;
 /// The maximum number of bytes read from a peer's rejection message.
 pub const MAX_REASON_BYTES: usize = 4096;
 /// Every release of Quorate serves the handshake's path.
-const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
+pub const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
     serves stale serializable reads and silent watches: restart it as Quorate with --migrate-from-etcd";
 
 /// A connection whose handshake has succeeded.

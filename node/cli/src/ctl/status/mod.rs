@@ -154,10 +154,15 @@ impl Sources {
         let all = self.0.iter().filter_map(|(at, it)| Some((at, it.advertiser, it.view.as_ref()?)));
         let mut given = all.clone().filter(|(_, by, view)| by.is_none() && view.cluster_id != 0);
         let first = given.next().map(|(address, _, view)| (address, view.cluster_id));
-        if let Some((one, cluster)) = first
-            && let Some((other, ..)) = given.find(|(.., view)| view.cluster_id != cluster)
-        {
-            let text = format!("{one} and {other} belong to different clusters; check --endpoints");
+        if first.is_some_and(|(_, cluster)| given.any(|(.., view)| view.cluster_id != cluster)) {
+            let known = all.filter(|(_, by, view)| by.is_none() && view.cluster_id != 0);
+            let clusters = known.map(|(at, _, view)| format!("{at} is in {:x}", view.cluster_id));
+            let text = format!(
+                "the endpoints belong to different clusters: {}. Check --endpoints. If they should \
+                 be one cluster, their --initial-cluster or --initial-cluster-token differed when \
+                 they first started; flags that were changed later have no effect",
+                Vec::from_iter(clusters).join(", ")
+            );
             return Err(Failure::new(Exit::Arguments, text));
         }
         let is_expected = |id: u64, view: &View| {

@@ -253,7 +253,7 @@ impl Driver {
     fn observe(&mut self, member: &Member, elapsed: Ticks) {
         let is_due = self.observer.tick(elapsed, &self.consensus);
         if is_due || member.view.is_requested() {
-            let own = member.view.publish(member, &self.consensus, &self.observer);
+            let own = member.view.publish(member, &self.consensus, &mut self.observer);
             if is_due {
                 self.peers.links().values().for_each(|link| link.send_observation(&own));
             }

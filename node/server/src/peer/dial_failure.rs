@@ -1,0 +1,28 @@
+//! Reduces the error of a dial to its cause, for the diagnosis. The text itself can have URLs, and a
+//! peer chooses part of it.
+
+use quorate_common::net::tcp::DialError;
+use quorate_core::api::diagnosispb::DialFailure;
+
+use super::dial::RUNS_ETCD;
+use super::handshake::OTHER_CLUSTER;
+
+/// Peers of every release give the reason for a rejection only as text. The first match decides.
+const CAUSES: [(&str, DialFailure); 10] = [
+    (OTHER_CLUSTER, DialFailure::OtherCluster),
+    (RUNS_ETCD, DialFailure::NotAPeerPort),
+    ("this is member ", DialFailure::OtherMember),
+    ("data director", DialFailure::DataDirectory),
+    ("timed out", DialFailure::None),
+    ("TLS", DialFailure::Tls),
+    ("certificate", DialFailure::Tls),
+    ("received fatal alert", DialFailure::Tls),
+    ("failed to lookup address", DialFailure::Unresolved),
+    ("does not resolve", DialFailure::Unresolved),
+];
+
+pub fn classify(error: &DialError) -> DialFailure {
+    let DialError::Other(text) = error else { return DialFailure::Refused };
+    let cause = CAUSES.iter().find(|(part, _)| text.contains(part));
+    cause.map_or(DialFailure::None, |(_, failure)| *failure)
+}
