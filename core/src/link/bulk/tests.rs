@@ -130,6 +130,25 @@ fn the_window_follows_a_path_that_changes() {
 }
 
 #[test]
+fn a_burst_after_a_pause_is_paced_on_a_long_link() {
+    let mut channel = connected();
+    saturate(&mut channel, 0, 2000, 480);
+    // The link empties, and the window stays.
+    let id = channel.window.request_ack(channel.queue.position(), MILLI * 31_000).unwrap();
+    channel.on_ack(Ack::new(id, MILLI * 31_240), MILLI * 31_480);
+    let sent = [31_480, 31_980].map(|millis| {
+        let mut sent = 0;
+        while let Some(bytes) = channel.window.fragment_bytes(MILLI * millis) {
+            channel.window.on_sent(bytes, false, MILLI * millis);
+            sent += bytes;
+        }
+        sent
+    });
+    // The link carries 120 kB per round trip.
+    assert!(sent[0] <= sent[1] && sent[0] + sent[1] > 120_000, "{sent:?}");
+}
+
+#[test]
 fn a_route_is_blocked_soon_after_its_acknowledgments_stop() {
     let mut channel = connected();
     saturate(&mut channel, 0, 20_000, 200);

@@ -12,6 +12,8 @@
 //! An unused window shrinks because TCP's does, so a burst would wait in the kernel. The base is
 //! measured again whenever the connection is idle, or the window is at its minimum.
 //!
+//! A burst into an empty link queues as a whole, so on a long link its later part is paced.
+//!
 //! Not every delay is our queue. A short rise, from jitter or a retransmission, does not shrink the
 //! window. Delay that [remains without our data](OtherTraffic) is added to the limit, so that TCP
 //! sets the rate on a busy link.
@@ -51,6 +53,8 @@ pub(super) struct Window {
     /// Since when every acknowledgment has shown a queue above its limit.
     excess_since: Option<Duration>,
     in_flight: usize,
+    /// When data was last sent into an empty link.
+    burst_start: Duration,
     /// The bytes sent since the last request, and when a request is due regardless of them.
     unrequested: usize,
     request_at: Duration,
@@ -131,14 +135,28 @@ impl Window {
     }
 
     /// Returns the size of the next fragment, unless the window is full.
-    pub fn fragment_bytes(&self) -> Option<usize> {
+    pub fn fragment_bytes(&self, now: Duration) -> Option<usize> {
         let bytes = (self.size / 8).clamp(self.segment, MAX_FRAGMENT * self.segment);
-        (self.in_flight < self.size && !self.others.pauses_data()).then_some(bytes)
+        (self.in_flight < self.paced_size(now) && !self.others.pauses_data()).then_some(bytes)
+    }
+
+    /// Returns the part of the window that a burst may have reached. It starts with what the link
+    /// carries in a quarter of an election timeout.
+    fn paced_size(&self, now: Duration) -> usize {
+        let window = Flight { bytes: self.size, rtt: self.base_rtt + self.max_queue() };
+        let time = now.saturating_sub(self.burst_start) + self.election_timeout / 4;
+        if time >= window.rtt {
+            return self.size;
+        }
+        window.carried_in(time).max(IDLE_WINDOW * self.segment).min(self.size)
     }
 
     pub fn on_sent(&mut self, bytes: usize, is_last: bool, now: Duration) {
         if self.unrequested == 0 {
             self.request_at = now + self.max_queue();
+        }
+        if self.in_flight < self.segment {
+            self.burst_start = now;
         }
         self.in_flight += bytes;
         self.unrequested += bytes;
