@@ -130,7 +130,8 @@ impl<'a> Chain<'a> {
     pub fn was_written_before(&self, generation: &Generation, mark: Mark) -> bool {
         let Some(identity) = generation.identity() else { return true };
         let Some(&(applied, stored)) = self.written.get(&identity.member) else { return false };
-        let began = generation.all()[0].listed.modified;
+        // The upload of an abandoned base can arrive after the next generation's.
+        let began = generation.objects().map(|it| it.listed.modified).min().unwrap_or_default();
         applied < mark.unix_ms && (stored < began || stored.abs_diff(applied) > MAX_SKEW_MS)
     }
 
