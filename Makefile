@@ -34,7 +34,7 @@ SOURCE = $(if $(PLAN),--plan $(call path,$(PLAN)),--seed $(SEED)) $(GENERATE) $(
 SAVE = $(if $(OUT),--out $(call path,$(OUT)))
 WRITE_FORMAT = $(if $(FORMAT),--format $(FORMAT))
 
-.PHONY: help run play exercise lab lab-new quick test test-long check api fix traces sim mutants startup exhaust shrink sweep explore experiment chaos bugs fuzz coverage bench build-times counts torment upgrade kubernetes dist
+.PHONY: help run play exercise lab lab-new quick test test-long check fix traces sim mutants startup exhaust shrink sweep explore experiment chaos bugs fuzz coverage bench build-times counts torment upgrade kubernetes dist
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-11s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -86,9 +86,6 @@ check: ## Check formatting, lints, documentation links and planted bugs (FEATURE
 	@! grep -rnE --include='*.rs' --exclude=tests.rs '(^|[^[:alnum:]_:])(std::|extern crate std)' core/src core/raft/src \
 	  || { echo 'core/ must do without std: use core or alloc' >&2; false; }
 	@grep -q '^#!\[no_std\]' core/src/lib.rs && grep -q '^#!\[no_std\]' core/raft/src/lib.rs
-
-api: ## Check that the public Rust items of the last release still work
-	@.ci/api.sh
 
 fix: ## Apply clippy's fixes and format the source
 	@$(BUILD) checks

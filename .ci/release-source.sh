@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Sourced, at the root of the checkout, by the scripts that compile an earlier release.
+# Sourced, at the root of the checkout, by `make upgrade`, which compiles earlier releases.
 
 # Unpacks commit $1 as the workspace $2, so that it can reuse the current source's compiled dependencies.
 # Cargo identifies a workspace's crates by relative path, so the release's crates go into a subdirectory:
