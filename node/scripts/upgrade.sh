@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-RELEASES=(04b6cfd 6e98bee4 a81a244a 2f55ae05 d2bf8e98)
+RELEASES=(04b6cfd 6e98bee4 a81a244a 2f55ae05 d2bf8e98 8d68eb8c)
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 BASE_PORT=${BASE_PORT:-24790}
 MEMBERS=3

@@ -31,7 +31,7 @@ static PEER_PORTS: Mutex<[(&str, u16); 3]> = Mutex::new([("a", 27581), ("b", 275
 
 const GROWN: &str = "format-1-6e98bee4/grown.txt";
 /// The releases with continuous backup. Each has a cluster, its archive and their manifest.
-const ARCHIVING: [&str; 2] = ["format-2-2f55ae05", "format-2-d2bf8e98"];
+const ARCHIVING: [&str; 3] = ["format-2-2f55ae05", "format-2-d2bf8e98", "format-2-8d68eb8c"];
 
 /// One member, and its process while it runs.
 struct Member {
