@@ -66,7 +66,7 @@ spec:
                   matchLabels: {app: quorate}
       containers:
         - name: quorate
-          image: localhost/quorate:0.6.0
+          image: localhost/quorate:0.7.0
           args:
             - --name=$(POD)
             - --data-dir=/var/lib/quorate/data
