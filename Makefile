@@ -11,7 +11,8 @@ SEED ?= 1
 SEEDS ?= 1..1000
 ENGINE ?= madsim
 # Selecting the whole workspace gives every target the same features, so they share compiled artifacts.
-WORKSPACE = --workspace $(if $(FEATURES),--features $(FEATURES))
+WORKSPACE = --workspace$(if $(FEATURES), --features $(FEATURES))
+TEST = cargo test $(WORKSPACE) --no-fail-fast
 BUILT = $(or $(CARGO_TARGET_DIR),target)/debug
 RUN = run $(if $(FEATURES),--features $(FEATURES))
 BUGS = cargo $(RUN) -q --bin quorate-bugs --
@@ -69,11 +70,10 @@ quick: ## Test the core and the golden traces, and simulate seeds on both engine
 
 # The other tests that read QUORATE_SIM_SEEDS depend on their own seeds.
 test: ## Run the seeded simulations, then all other tests (QUORATE_SIM_SEEDS=0..100 FEATURES=package/feature)
-	@$(BUILD) simulator test $(WORKSPACE) --test simulations
-	@unset QUORATE_SIM_SEEDS; .ci/test.sh $(BUILD) tests test $(WORKSPACE) -- --skip simulations::
+	@.ci/test.sh '$(TEST) --test simulations' 'unset QUORATE_SIM_SEEDS; $(TEST) -- --skip simulations::'
 
 test-long: ## Run the long versions of the tests that wait or repeat (FEATURES=package/feature)
-	@unset QUORATE_SIM_SEEDS; .ci/test.sh $(BUILD) tests test $(WORKSPACE) --tests -- --ignored _at_length
+	@unset QUORATE_SIM_SEEDS; .ci/test.sh '$(TEST) --tests -- --ignored _at_length'
 
 check: ## Check formatting, lints, documentation links and planted bugs (FEATURES=package/feature)
 	@docs/check.sh
