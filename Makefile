@@ -16,16 +16,14 @@ TEST = cargo test $(WORKSPACE) --no-fail-fast
 BUILT = $(or $(CARGO_TARGET_DIR),target)/debug
 RUN = run $(if $(FEATURES),--features $(FEATURES))
 BUGS = cargo $(RUN) -q --bin quorate-bugs --
-# Takes the name of a build and a cargo command. It announces the wait, if there is anything to compile.
-BUILD = .cargo/build.sh
 
-# The debug profile optimizes the simulator, except for a replay or a shrink, which would wait longer for the
-# compiler than they run. For long searches, RELEASE=1 is faster and PGO=1 fastest.
-SIMULATOR_BUILD = simulator
-SIMULATOR_RUN = $(if $(RELEASE),release run --release -p quorate-sim,$(SIMULATOR_BUILD) $(RUN) --bin quorate-sim) --
-UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BUILD) $(SIMULATOR_RUN))
+# The debug profile optimizes the simulator, except for a replay, which would wait longer for the compiler
+# than it runs. For long searches, RELEASE=1 is faster and PGO=1 fastest.
+SIMULATOR_CONFIG =
+SIMULATOR_RUN = $(if $(RELEASE),run --release -p quorate-sim,$(RUN) $(SIMULATOR_CONFIG) --bin quorate-sim) --
+UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",cargo $(SIMULATOR_RUN))
 # A run with a planted bug (BUG=name) uses a copy of the source that contains all bugs.
-PLANTED = $(BUGS) build $(SIMULATOR_RUN)
+PLANTED = $(BUGS) cargo $(SIMULATOR_RUN)
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
 # Quotes a file name that has spaces. In others, the shell expands `~`.
 path = $(if $(word 2,$1),"$1",$1)
@@ -53,20 +51,20 @@ exercise: ## Write one function of Raft in exercises/N, and have the simulator g
 lab lab-new: export QUORATE_LAB_COMMAND := $(value CMD)
 lab: ## Grade your own Raft, in any language (CMD='python3 raft.py' DIR=directory STAGE=1 SEEDS=1..101 | SEED=n; SHRINK=0 HTML=file JSON=1)
 	@$(if $(value CMD),,echo "usage: make lab CMD='python3 raft.py' STAGE=1; see docs/lab/README.md" >&2; exit 2)
-	@$(BUILD) lab build -q -p quorate-lab
+	@cargo build -p quorate-lab
 	@unset MAKEFLAGS MAKELEVEL; exec $(BUILT)/quorate-lab $(if $(DIR),--dir $(call path,$(DIR))) $(if $(STAGE),--stage $(STAGE)) \
 	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seed $(SEED))) \
 	  $(if $(KEEP),--keep $(KEEP)) $(if $(filter 0,$(SHRINK)),--no-shrink) $(if $(HTML),--html $(call path,$(HTML))) \
 	  $(if $(filter-out 0,$(JSON)),--json) -- sh -c "$$QUORATE_LAB_COMMAND"
 
 lab-new: ## Copy a starter for the lab (KIT=python|go|rust DIR=my-raft)
-	@$(BUILD) lab build -q -p quorate-lab
+	@cargo build -p quorate-lab
 	@$(BUILT)/quorate-lab new $(or $(KIT),python) $(call path,$(or $(DIR),my-raft))
 
 quick: ## Test the core and the golden traces, and simulate seeds on both engines
-	$(BUILD) tests test -q $(WORKSPACE) --exclude quorate-sim --test suite
-	$(BUILD) $(SIMULATOR_RUN) sweep --seeds 1..101 --engine raw
-	$(BUILD) $(SIMULATOR_RUN) sweep --seeds 101..121 --engine madsim
+	cargo test $(WORKSPACE) --exclude quorate-sim --test suite -- --quiet
+	cargo $(SIMULATOR_RUN) sweep --seeds 1..101 --engine raw
+	cargo $(SIMULATOR_RUN) sweep --seeds 101..121 --engine madsim
 
 # The other tests that read QUORATE_SIM_SEEDS depend on their own seeds.
 test: ## Run the seeded simulations, then all other tests (QUORATE_SIM_SEEDS=0..100 FEATURES=package/feature)
@@ -80,7 +78,7 @@ check: ## Check formatting, lints, documentation links and planted bugs (FEATURE
 	$(BUGS) check
 	git apply --check docs/flexible-quorums/quorums.patch
 	cargo fmt --all --check
-	$(BUILD) checks clippy $(WORKSPACE) --all-targets --locked -- -D warnings
+	cargo clippy $(WORKSPACE) --all-targets --locked -- -D warnings
 	RUSTDOCFLAGS="$(RUSTDOCFLAGS) --cfg madsim -D warnings -A rustdoc::private_intra_doc_links" \
 	  cargo doc $(WORKSPACE) --no-deps --locked --document-private-items
 	@! grep -rnE --include='*.rs' --exclude=tests.rs '(^|[^[:alnum:]_:])(std::|extern crate std)' core/src core/raft/src \
@@ -88,23 +86,20 @@ check: ## Check formatting, lints, documentation links and planted bugs (FEATURE
 	@grep -q '^#!\[no_std\]' core/src/lib.rs && grep -q '^#!\[no_std\]' core/raft/src/lib.rs
 
 fix: ## Apply clippy's fixes and format the source
-	@$(BUILD) checks
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 traces: ## Regenerate the golden traces and the reference of plan settings; review the diff like code
-	INSTA_UPDATE=always $(BUILD) tests test $(WORKSPACE) --exclude quorate-sim --test suite traces::
-	INSTA_UPDATE=always $(BUILD) tests test $(WORKSPACE) --lib the_reference_has_the_current_settings
+	INSTA_UPDATE=always cargo test $(WORKSPACE) --exclude quorate-sim --test suite traces::
+	INSTA_UPDATE=always cargo test $(WORKSPACE) --lib the_reference_has_the_current_settings
 
 mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
-	@$(BUILD) instrumented
-	cargo run -q -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
+	cargo run -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
 
-sim: SIMULATOR_BUILD = replay
+sim: SIMULATOR_CONFIG = --config .cargo/unoptimized.toml
 sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name IGNORE=checks PLAN=file HTML=out.html WORLD=name)
 	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(call path,$(HTML)))
 
-shrink: SIMULATOR_BUILD = shrink
 shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name IGNORE=checks OUT=file FORMAT=2|3)
 	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
 
@@ -133,7 +128,7 @@ chaos: export QUORATE_CHAOS_BEFORE := $(value BEFORE)
 chaos: export QUORATE_CHAOS_AFTER := $(value AFTER)
 chaos: export QUORATE_CHAOS_COMMAND := $(value CMD)
 chaos: ## Run any etcd application against a simulated cluster with faults (CMD='...' SEEDS=1..11 FAULT_SECONDS=20 WARM_UP=n BEFORE='...' AFTER='...' REPEAT=1 STRICT=1 TIMEOUT=80 BASE_PORT=n)
-	$(BUILD) simulator build $(WORKSPACE) --bin quorate-chaos
+	cargo build $(WORKSPACE) --bin quorate-chaos
 	@unset MAKEFLAGS MAKELEVEL; exec $(BUILT)/quorate-chaos --out $(call path,$(or $(OUT),$(dir $(BUILT))timelines)) \
 	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seeds $(SEED))) \
 	  $(if $(FAULT_SECONDS),--fault-seconds $(FAULT_SECONDS)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) \
@@ -161,7 +156,7 @@ build-times: ## Measure the CPU time of each first result in a fresh clone (ONLY
 
 # In the debug build, which counts allocations. With QUORATE=program SIMULATOR=program nothing is built.
 counts: ## Check allocations, system calls, messages and instructions per operation (RECORD=1 updates the bounds)
-	$(if $(QUORATE),,$(BUILD) server build -q --workspace --bin quorate --bin quorate-sim)
+	$(if $(QUORATE),,cargo build --workspace --bin quorate --bin quorate-sim)
 	@QUORATE="$(or $(QUORATE),$(BUILT)/quorate)" SIMULATOR="$(or $(SIMULATOR),$(BUILT)/quorate-sim)" node/scripts/counts.sh
 
 upgrade: ## Test a rolling upgrade from each earlier release under load (OLD=binary)
@@ -176,6 +171,6 @@ dist: ## Build a release archive and a container image in dist/ (ARCH=amd64|arm6
 
 # Uses the debug build, which detects overflows. With QUORATE=binary, nothing is built.
 torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,slow,disk,flip,wipe,old)
-	$(if $(QUORATE),,$(BUILD) server build -q --workspace --bin torment $(if $(ETCD),,--bin quorate))
+	$(if $(QUORATE),,cargo build --workspace --bin torment $(if $(ETCD),,--bin quorate))
 	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD)$(FROM),etcd,quorate) \
 	  $(if $(FROM),--from "$(FROM)") --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))

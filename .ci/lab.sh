@@ -8,7 +8,7 @@ WORK=$(mktemp -d)
 trap 'rm -rf "$WORK"' EXIT
 unset CARGO_TARGET_DIR RUSTFLAGS
 
-cargo build -q --locked --target-dir "$TARGET/adapter" -p quorate-raft --features serde --example lab
+cargo build --locked --target-dir "$TARGET/adapter" -p quorate-raft --features serde --example lab
 if cargo tree --locked -p quorate-lab | grep quorate-core; then
   echo "the lab must not depend on the core" >&2
   exit 1
@@ -16,7 +16,7 @@ fi
 # From another directory, cargo does not read this repository's configuration.
 repository=$PWD
 cd "$WORK"
-cargo install -q --locked --git "file://$repository" --root . --target-dir "$TARGET/install" quorate-lab
+cargo install --locked --git "file://$repository" --root . --target-dir "$TARGET/install" quorate-lab
 PATH=$WORK/bin:$PATH
 
 quorate-lab -- "$TARGET/adapter/debug/examples/lab"

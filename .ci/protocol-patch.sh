@@ -8,5 +8,5 @@ rm -rf "$COPY/source"
 mkdir -p "$COPY/source"
 git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents --no-dereference -t "$COPY/source"
 patch --quiet -p1 -d "$COPY/source" <docs/flexible-quorums/quorums.patch
-(cd "$COPY/source" && cargo build -q --config .cargo/unoptimized.toml --target-dir "$COPY" -p quorate-sim --bin quorate-sim)
+(cd "$COPY/source" && cargo build --config .cargo/unoptimized.toml --target-dir "$COPY" -p quorate-sim --bin quorate-sim)
 PATCHED_SIMULATOR=$COPY/debug/quorate-sim cargo test --workspace "$@" --test suite -- --ignored manual::the_patched

@@ -13,5 +13,5 @@ cargo package -q -p quorate-raft --allow-dirty --no-verify
 tar -xmzf "$CARGO_TARGET_DIR"/package/quorate-raft-*.crate --strip-components=1 -C "$unpacked"
 cmp LICENSE "$unpacked/LICENSE"
 cd "$unpacked"
-cargo test -q --all-features
-cargo clippy -q --all-features --all-targets -- -D warnings
+cargo test --all-features
+cargo clippy --all-features --all-targets -- -D warnings

@@ -16,7 +16,6 @@ END
 fi
 
 run=(cargo llvm-cov run --no-report -p quorate-sim)
-.cargo/build.sh instrumented
 # An empty range only builds the simulator.
 "${run[@]}" -- coverage --seeds 0..0
 cargo llvm-cov clean --profraw-only

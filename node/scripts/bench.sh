@@ -312,7 +312,7 @@ other_than() { echo $(($1 % 3 + 1)); }
 
 if [[ $QUORATE == "$BUILT" ]]; then
   say "Building"
-  work .cargo/build.sh release build --release --quiet -p quorate-node
+  work cargo build --release -p quorate-node
 fi
 [[ -x $QUORATE ]] || fail "there is no program $QUORATE"
 [[ $ONLY != *go* ]] || command -v "${BENCHMARK:-}" >/dev/null ||

@@ -23,7 +23,7 @@ KEYS=$(awk -v gb="${GB:-}" 'BEGIN {printf "%d", gb * 1e9 / 4000}')
 ((KEYS >= 10)) || fail "GB must be the size of the store in gigabytes, such as 16 or 0.1"
 if [[ -z ${QUORATE:-} ]]; then
   QUORATE=${CARGO_TARGET_DIR:-target}/release/quorate
-  work .cargo/build.sh release build --release --quiet -p quorate-node
+  work cargo build --release -p quorate-node
 fi
 SERVER=$QUORATE
 CTL=("$QUORATE" ctl)

@@ -33,11 +33,11 @@ elif [ -z "${PGO:-}" ]; then
   source .cargo/whole.sh
   # Only the final link is static, so the libraries are shared with other builds of the same profile.
   build=(--locked -p quorate-node --bin quorate --features "${FEATURES:-}")
-  PROGRAM=debug/quorate KIND=server
-  [ -n "${DIST_DEBUG:-}" ] || build+=(--release) PROGRAM=release/quorate KIND=whole-program
+  PROGRAM=debug/quorate
+  [ -n "${DIST_DEBUG:-}" ] || build+=(--release) PROGRAM=release/quorate
   [ "$TARGET" = "$(rustc --print host-tuple)" ] || build+=(--target "$TARGET") PROGRAM=$TARGET/$PROGRAM
   OUTPUT=${CARGO_TARGET_DIR:-target}
-  CARGO_BUILD_BUILD_DIR=$OUTPUT .cargo/build.sh "$KIND" rustc --target-dir "$OUTPUT/dist" "${build[@]}" \
+  CARGO_BUILD_BUILD_DIR=$OUTPUT cargo rustc --target-dir "$OUTPUT/dist" "${build[@]}" \
     -- -C target-feature=+crt-static
   PROGRAM=$OUTPUT/dist/$PROGRAM
 elif [ "$TARGET" = "$(rustc --print host-tuple)" ]; then

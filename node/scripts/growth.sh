@@ -133,7 +133,7 @@ rewrite_page() {
 
 if [[ $QUORATE == "$BUILT" ]]; then
   say "Building"
-  work .cargo/build.sh release build --release --quiet -p quorate-node
+  work cargo build --release -p quorate-node
 fi
 [[ -x $QUORATE ]] || fail "there is no program $QUORATE"
 check_ports

@@ -28,7 +28,7 @@ for port in $((BASE_PORT + 2)) $((BASE_PORT + 3)) $((BASE_PORT + 4)) $((BASE_POR
   ! (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || fail "port $port is in use: set another BASE_PORT"
 done
 if [[ -z ${QUORATE:-} ]]; then
-  .cargo/build.sh server build --quiet -p quorate-node
+  cargo build -p quorate-node
   QUORATE=${CARGO_TARGET_DIR:-target}/debug/quorate
 fi
 command -v "$QUORATE" >/dev/null || fail "QUORATE=$QUORATE is not an executable"

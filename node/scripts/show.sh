@@ -13,9 +13,11 @@ cd "$(dirname "$0")/../.."
 
 BASE_PORT=${BASE_PORT:-2379}
 if [[ -n ${RELEASE:-} ]]; then
-  BUILT=${CARGO_TARGET_DIR:-target}/release/quorate BUILD=(.cargo/build.sh release build --release -p quorate-node)
+  BUILT=${CARGO_TARGET_DIR:-target}/release/quorate
+  BUILD=(cargo build --release -p quorate-node)
 else
-  BUILT=${CARGO_TARGET_DIR:-target}/debug/quorate BUILD=(.cargo/build.sh demo build --workspace --bin quorate)
+  BUILT=${CARGO_TARGET_DIR:-target}/debug/quorate
+  BUILD=(cargo build --config .cargo/unoptimized.toml --workspace --bin quorate)
 fi
 [[ -z ${QUORATE:-} ]] || BUILT=
 QUORATE=${QUORATE:-$BUILT}

@@ -17,7 +17,7 @@ DIR=$(mktemp -d)
 for name in ${!ETCDCTL_*} ${!ETCD_*}; do unset "$name"; done
 
 if [[ -z ${QUORATE:-} ]]; then
-  .cargo/build.sh server build --quiet -p quorate-node
+  cargo build -p quorate-node
   QUORATE=$TARGET/debug/quorate
 fi
 
@@ -29,7 +29,7 @@ build_release() {
   source .ci/release-source.sh
   unpack_release "$1" "$root"
   CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$TARGET CARGO_TARGET_DIR=$root/target \
-    cargo build --quiet --locked --manifest-path "$root/Cargo.toml" -p quorate-node
+    cargo build --locked --manifest-path "$root/Cargo.toml" -p quorate-node
   mv "$root/target/debug/quorate" "$2.$$" # This may copy across file systems.
   mv "$2.$$" "$2"
 }

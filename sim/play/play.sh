@@ -12,7 +12,7 @@ WASM=wasm32-unknown-unknown
 cargo build -q -p quorate-bugs
 build() {
   # The empty RUSTFLAGS drops --cfg madsim, because madsim does not compile for browsers.
-  RUSTFLAGS='' "$TARGET/debug/quorate-bugs" build playground build --profile play --target $WASM -p quorate-play --lib "$@"
+  RUSTFLAGS='' "$TARGET/debug/quorate-bugs" cargo build --profile play --target $WASM -p quorate-play --lib "$@"
 }
 
 linker=$(ls /usr/bin/wasm-ld /usr/bin/wasm-ld-* 2>/dev/null | tail -1 || true)

@@ -34,4 +34,4 @@ export FUZZ_SECONDS=$time FUZZ_TARGET=$target FUZZ_INPUT=$input
 # built: then cargo selects the same features each time, and nothing is built twice.
 programs=(--test suite --test checks)
 [ -z "$unit" ] || programs+=(--lib)
-exec .cargo/build.sh instrumented test -q --workspace --no-fail-fast "${programs[@]}" -- fuzz_ --nocapture --test-threads="$(nproc)"
+exec cargo test --workspace --no-fail-fast "${programs[@]}" -- fuzz_ --quiet --nocapture --test-threads="$(nproc)"

@@ -14,7 +14,7 @@ fails() {
 
 # The planted build has a switch for each mistake, so this part compiles nothing per exercise.
 simulator=${1:-$TARGET/planted/debug/quorate-sim}
-if [ $# = 0 ]; then bugs build simulator build -q --bin quorate-sim; else shift; fi
+if [ $# = 0 ]; then bugs cargo build --bin quorate-sim; else shift; fi
 bugs grade 1 "$simulator" # All exercises run the same plans, in different orders.
 for number in 1 2 3 4 5 6; do
   sed -n "s/^mistake \($number-\)/\1/p" sim/bugs/exercises/mistakes.bugs | while read -r mistake; do

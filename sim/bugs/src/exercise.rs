@@ -181,8 +181,8 @@ fn build(directory: &Path, cargo_args: &[&str]) -> Result<PathBuf> {
         (format!("{RAFT}/Cargo.toml"), path::absolute(directory)?.join("src/lib.rs"));
     variant.replace(&manifest, "[lib]", &format!("[lib]\npath = {root:?}"))?;
     variant.replace(&manifest, "[lints]\nworkspace = true", "[lints.rust]\nunused = \"allow\"")?;
-    let mut cargo = variant.cargo(Some("replay"), "build")?;
-    cargo.args(["--bin", "quorate-sim"]).args(cargo_args);
+    let mut cargo = variant.cargo("build")?;
+    cargo.args(["--config", ".cargo/unoptimized.toml", "--bin", "quorate-sim"]).args(cargo_args);
     // Grading is quick only with incremental compilation.
     cargo.env_remove("CARGO_INCREMENTAL");
     if !cargo.status()?.success() {

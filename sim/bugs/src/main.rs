@@ -28,7 +28,6 @@ const CRATES: &[(&str, &str)] = &[("raft", "core/raft"), ("core", "core"), ("sim
 const USAGE: &str = "Usage, from the workspace root:
   quorate-bugs check              Check that every bug has an edit and that every edit applies
   quorate-bugs cargo ARGS...      Run cargo on a copy of the source that contains all bugs
-  quorate-bugs build NAME ARGS... The same through `.cargo/build.sh NAME`, which announces the wait
   quorate-bugs exercise N DIR     Start exercise N in DIR/N, or grade the solution there;
                                   further arguments go to `cargo build`
   quorate-bugs grade N SIMULATOR  Run the plans of exercise N with an existing simulator";
@@ -55,8 +54,7 @@ fn run(args: &[&str]) -> Result<bool> {
             Exercise::all().try_for_each(|exercise| exercise.template().map(drop))?;
             println!("all {} edits in sim/bugs apply", catalog.edits.len());
         }
-        ["cargo", subcommand, args @ ..] => return exec_cargo(None, subcommand, args),
-        ["build", name, subcommand, args @ ..] => return exec_cargo(Some(name), subcommand, args),
+        ["cargo", subcommand, args @ ..] => return exec_cargo(subcommand, args),
         ["exercise", number, work, cargo_args @ ..] => {
             return Exercise::find(number)?.run(Path::new(work), cargo_args);
         }
@@ -71,9 +69,9 @@ fn run(args: &[&str]) -> Result<bool> {
 }
 
 /// Replaces this process with cargo, which runs on the planted copy. Returns only on failure.
-fn exec_cargo(build: Option<&str>, subcommand: &str, args: &[&str]) -> Result<bool> {
+fn exec_cargo(subcommand: &str, args: &[&str]) -> Result<bool> {
     let variant = plant(&Catalog::read(Path::new("."))?)?;
-    let error = variant.cargo(build, subcommand)?.args(args).exec();
+    let error = variant.cargo(subcommand)?.args(args).exec();
     Err(format!("cannot run cargo: {error}").into())
 }
 

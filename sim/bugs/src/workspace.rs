@@ -61,9 +61,7 @@ impl Variant {
 
     /// Updates the copy on disk, and returns a cargo command for it. The command runs in the real
     /// workspace, so cargo's configuration and relative paths mean the same as usual.
-    ///
-    /// With the name of a `build`, it runs through `.cargo/build.sh`, which announces the wait.
-    pub fn cargo(&self, build: Option<&str>, subcommand: &str) -> Result<Command> {
+    pub fn cargo(&self, subcommand: &str) -> Result<Command> {
         let root = self.directory().join("source");
         let updated = fs::create_dir_all(&root).and_then(|()| {
             let lock = fs::File::create(self.directory().join("source.lock"))?;
@@ -71,11 +69,8 @@ impl Variant {
             self.mirror(&env::current_dir()?, &root, Path::new(""))
         });
         updated.map_err(|error| format!("cannot update {}: {error}", root.display()))?;
-        let mut cargo = match build {
-            Some(_) => Command::new(".cargo/build.sh"),
-            None => Command::new(env::var_os("CARGO").unwrap_or("cargo".into())),
-        };
-        cargo.args(build).args([subcommand, "--manifest-path"]).arg(root.join("Cargo.toml"));
+        let mut cargo = Command::new(env::var_os("CARGO").unwrap_or("cargo".into()));
+        cargo.args([subcommand, "--manifest-path"]).arg(root.join("Cargo.toml"));
         cargo.arg("--target-dir").arg(self.directory());
         if env::var_os("CARGO_BUILD_BUILD_DIR").is_none() {
             cargo.env("CARGO_BUILD_BUILD_DIR", &self.target);
