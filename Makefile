@@ -33,19 +33,33 @@ SOURCE = $(if $(PLAN),--plan $(call path,$(PLAN)),--seed $(SEED)) $(GENERATE) $(
 SAVE = $(if $(OUT),--out $(call path,$(OUT)))
 WRITE_FORMAT = $(if $(FORMAT),--format $(FORMAT))
 
-.PHONY: help run play exercise lab lab-new quick test test-long check fix traces sim mutants startup exhaust shrink sweep explore experiment chaos bugs fuzz coverage bench build-times counts torment upgrade kubernetes dist
+.PHONY: help
+help:
+	@awk -F ':.*## ' '/^##@ / {printf "%s%s:\n", groups++ ? "\n" : "", substr($$0, 5)} \
+	  /^[a-z-]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
-help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-11s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
+##@ Run the server
+.PHONY: run dist
 
 run: ## Start three members, demonstrate a failover, and keep running (ONCE=1 BASE_PORT=2379 RELEASE=1)
 	@node/scripts/show.sh
+
+dist: ## Build a release archive and a container image in dist/ (ARCH=amd64|arm64 PGO=1)
+	@node/scripts/dist.sh
+	@$(if $(filter arm64,$(ARCH)),,node/scripts/check_dist.sh)
+
+##@ Learn Raft
+.PHONY: play exercise lab-new lab
 
 play: ## Serve the Raft playground (PORT=8000; ONCE=1 only builds target/play/index.html)
 	@sim/play/play.sh
 
 exercise: ## Write one function of Raft in exercises/N, and have the simulator grade it (N=1..6)
 	@$(BUGS) exercise "$(N)" exercises $(WORKSPACE)
+
+lab-new: ## Copy a starter for the lab (KIT=python|go|rust DIR=my-raft)
+	@cargo build -p quorate-lab
+	@$(BUILT)/quorate-lab new $(or $(KIT),python) $(call path,$(or $(DIR),my-raft))
 
 # The lab shares almost no dependency with the workspace, so it is built alone. CMD is passed as for `chaos`.
 lab lab-new: export QUORATE_LAB_COMMAND := $(value CMD)
@@ -57,9 +71,66 @@ lab: ## Grade your own Raft, in any language (CMD='python3 raft.py' DIR=director
 	  $(if $(KEEP),--keep $(KEEP)) $(if $(filter 0,$(SHRINK)),--no-shrink) $(if $(HTML),--html $(call path,$(HTML))) \
 	  $(if $(filter-out 0,$(JSON)),--json) -- sh -c "$$QUORATE_LAB_COMMAND"
 
-lab-new: ## Copy a starter for the lab (KIT=python|go|rust DIR=my-raft)
-	@cargo build -p quorate-lab
-	@$(BUILT)/quorate-lab new $(or $(KIT),python) $(call path,$(or $(DIR),my-raft))
+##@ Simulate
+.PHONY: sim shrink sweep explore startup exhaust experiment
+
+sim: SIMULATOR_CONFIG = --config .cargo/unoptimized.toml
+sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name IGNORE=checks PLAN=file HTML=out.html WORLD=name)
+	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(call path,$(HTML)))
+
+shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name IGNORE=checks OUT=file FORMAT=2|3)
+	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
+
+sweep: ENGINE = raw
+sweep: ## Simulate a range of seeds (SEEDS=1..1000 PLAN=file COUNTERS=1 ENGINE=raw|madsim BUG=name IGNORE=checks RELEASE=1 PGO=1)
+	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(GENERATE) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
+	  $(if $(PLAN),--plan $(call path,$(PLAN))) $(if $(COUNTERS),--counters)
+
+explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 FORMAT=2|3 RELEASE=1 PGO=1)
+	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) $(GENERATE) \
+	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
+
+startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file; BUG=name OUT=file)
+	$(SIMULATE) startup $(if $(BUG),--bug $(BUG)) $(SAVE) \
+	  $(if $(PLAN),--plan $(call path,$(PLAN)),$(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),--seed $(SEED)))
+
+exhaust: ## Model-check a small cluster (BOUNDS="--timeouts 3 .." BUG=name RELEASE=1)
+	$(SIMULATE) exhaust $(or $(BOUNDS),--all) $(if $(BUG),--bug $(BUG))
+
+experiment: ## Measure a plan over a grid of settings, as CSV and SVG (NAME=figure-16|partial-partitions|regions|file SEEDS=1..11 IGNORE=checks OUT=directory)
+	$(UNPLANTED) experiment $(call path,$(NAME)) $(SAVE) $(SKIP_CHECKS) $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS))
+
+##@ Test applications and real clusters
+.PHONY: chaos torment kubernetes bench
+
+# The shell gets CMD as it was typed: make expands no `$` in it, and passes no flags to a make in it.
+unexport CMD BEFORE AFTER
+chaos: export QUORATE_CHAOS_BEFORE := $(value BEFORE)
+chaos: export QUORATE_CHAOS_AFTER := $(value AFTER)
+chaos: export QUORATE_CHAOS_COMMAND := $(value CMD)
+chaos: ## Run any etcd application against a simulated cluster with faults (CMD='...' SEEDS=1..11 FAULT_SECONDS=20 WARM_UP=n BEFORE='...' AFTER='...' REPEAT=1 STRICT=1 TIMEOUT=80 BASE_PORT=n)
+	cargo build $(WORKSPACE) --bin quorate-chaos
+	@unset MAKEFLAGS MAKELEVEL; exec $(BUILT)/quorate-chaos --out $(call path,$(or $(OUT),$(dir $(BUILT))timelines)) \
+	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seeds $(SEED))) \
+	  $(if $(FAULT_SECONDS),--fault-seconds $(FAULT_SECONDS)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) \
+	  $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(REPEAT),--repeat $(REPEAT)) $(if $(filter-out 0,$(STRICT)),--strict) \
+	  $(if $(value BEFORE),--before "$$QUORATE_CHAOS_BEFORE") $(if $(value AFTER),--after "$$QUORATE_CHAOS_AFTER") \
+	  $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(if $(value CMD),-- sh -c "$$QUORATE_CHAOS_COMMAND")
+
+# Uses the debug build, which detects overflows. With QUORATE=binary, nothing is built.
+torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,slow,disk,flip,wipe,old)
+	$(if $(QUORATE),,cargo build --workspace --bin torment $(if $(ETCD),,--bin quorate))
+	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD)$(FROM),etcd,quorate) \
+	  $(if $(FROM),--from "$(FROM)") --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))
+
+kubernetes: ## Test a Kubernetes control plane through failures and a restore (KUBE=directory QUORATE=binary FROM=etcd)
+	@node/scripts/kubernetes.sh
+
+bench: ## Benchmark against etcd (QUICK=1: about ten minutes; ONLY=parts; ETCD=binary; GROWTH=1: growth curves; GB=16: one large store; PGO=1)
+	@$(if $(PGO),QUORATE=$$(.cargo/pgo.sh quorate) && export QUORATE && )node/scripts/$(if $(GROWTH),growth,$(if $(GB),capacity,bench)).sh
+
+##@ Test a change
+.PHONY: quick test test-long check fix traces
 
 quick: ## Test the core and the golden traces, and simulate seeds on both engines
 	cargo test $(WORKSPACE) --exclude quorate-sim --test suite -- --quiet
@@ -93,66 +164,23 @@ traces: ## Regenerate the golden traces and the reference of plan settings; revi
 	INSTA_UPDATE=always cargo test $(WORKSPACE) --exclude quorate-sim --test suite traces::
 	INSTA_UPDATE=always cargo test $(WORKSPACE) --lib the_reference_has_the_current_settings
 
-mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
-	cargo run -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
-
-sim: SIMULATOR_CONFIG = --config .cargo/unoptimized.toml
-sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name IGNORE=checks PLAN=file HTML=out.html WORLD=name)
-	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(call path,$(HTML)))
-
-shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name IGNORE=checks OUT=file FORMAT=2|3)
-	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
-
-startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file; BUG=name OUT=file)
-	$(SIMULATE) startup $(if $(BUG),--bug $(BUG)) $(SAVE) \
-	  $(if $(PLAN),--plan $(call path,$(PLAN)),$(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),--seed $(SEED)))
-
-exhaust: ## Model-check a small cluster (BOUNDS="--timeouts 3 .." BUG=name RELEASE=1)
-	$(SIMULATE) exhaust $(or $(BOUNDS),--all) $(if $(BUG),--bug $(BUG))
-
-sweep: ENGINE = raw
-sweep: ## Simulate a range of seeds (SEEDS=1..1000 PLAN=file COUNTERS=1 ENGINE=raw|madsim BUG=name IGNORE=checks RELEASE=1 PGO=1)
-	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(GENERATE) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
-	  $(if $(PLAN),--plan $(call path,$(PLAN))) $(if $(COUNTERS),--counters)
-
-explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 FORMAT=2|3 RELEASE=1 PGO=1)
-	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) $(GENERATE) \
-	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
-
-experiment: ## Measure a plan over a grid of settings, as CSV and SVG (NAME=figure-16|partial-partitions|regions|file SEEDS=1..11 IGNORE=checks OUT=directory)
-	$(UNPLANTED) experiment $(call path,$(NAME)) $(SAVE) $(SKIP_CHECKS) $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS))
-
-# The shell gets CMD as it was typed: make expands no `$` in it, and passes no flags to a make in it.
-unexport CMD BEFORE AFTER
-chaos: export QUORATE_CHAOS_BEFORE := $(value BEFORE)
-chaos: export QUORATE_CHAOS_AFTER := $(value AFTER)
-chaos: export QUORATE_CHAOS_COMMAND := $(value CMD)
-chaos: ## Run any etcd application against a simulated cluster with faults (CMD='...' SEEDS=1..11 FAULT_SECONDS=20 WARM_UP=n BEFORE='...' AFTER='...' REPEAT=1 STRICT=1 TIMEOUT=80 BASE_PORT=n)
-	cargo build $(WORKSPACE) --bin quorate-chaos
-	@unset MAKEFLAGS MAKELEVEL; exec $(BUILT)/quorate-chaos --out $(call path,$(or $(OUT),$(dir $(BUILT))timelines)) \
-	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seeds $(SEED))) \
-	  $(if $(FAULT_SECONDS),--fault-seconds $(FAULT_SECONDS)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) \
-	  $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(REPEAT),--repeat $(REPEAT)) $(if $(filter-out 0,$(STRICT)),--strict) \
-	  $(if $(value BEFORE),--before "$$QUORATE_CHAOS_BEFORE") $(if $(value AFTER),--after "$$QUORATE_CHAOS_AFTER") \
-	  $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(if $(value CMD),-- sh -c "$$QUORATE_CHAOS_COMMAND")
+##@ For maintainers
+.PHONY: bugs mutants coverage fuzz counts upgrade build-times
 
 # QUICK=1 begins with the recorded seed of each bug, RECORD=1 records those that find one.
 bugs: ## Verify that the simulator finds every planted bug (BUG=name SHRINK=seconds QUICK=1 RECORD=1 RELEASE=1)
 	$(PLANTED) bugs $(if $(BUG),--bug $(BUG)) \
 	  $(if $(SHRINK),--seconds $(SHRINK)) $(if $(QUICK),--quick) $(if $(RECORD),--record)
 
-fuzz: ## Fuzz the parsers (TARGET=name SECONDS=120 INPUT=file)
-	@TARGET="$(TARGET)" TIME="$(SECONDS)" INPUT="$(INPUT)" sim/reached/fuzz.sh
+mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
+	cargo run -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
 
 coverage: SEEDS = 1..10001
 coverage: ## Run many seeds, and list the lines of the core that none has reached (SEEDS=1..10001)
 	@sim/coverage.sh $(SEEDS)
 
-bench: ## Benchmark against etcd (QUICK=1: about ten minutes; ONLY=parts; ETCD=binary; GROWTH=1: growth curves; GB=16: one large store; PGO=1)
-	@$(if $(PGO),QUORATE=$$(.cargo/pgo.sh quorate) && export QUORATE && )node/scripts/$(if $(GROWTH),growth,$(if $(GB),capacity,bench)).sh
-
-build-times: ## Measure the CPU time of each first result in a fresh clone (ONLY="run replay play edit test" COMMIT=HEAD)
-	@ONLY="$(ONLY)" COMMIT="$(COMMIT)" .ci/build-times.sh
+fuzz: ## Fuzz the parsers (TARGET=name SECONDS=120 INPUT=file)
+	@TARGET="$(TARGET)" TIME="$(SECONDS)" INPUT="$(INPUT)" sim/reached/fuzz.sh
 
 # In the debug build, which counts allocations. With QUORATE=program SIMULATOR=program nothing is built.
 counts: ## Check allocations, system calls, messages and instructions per operation (RECORD=1 updates the bounds)
@@ -162,15 +190,5 @@ counts: ## Check allocations, system calls, messages and instructions per operat
 upgrade: ## Test a rolling upgrade from each earlier release under load (OLD=binary)
 	@node/scripts/upgrade.sh
 
-kubernetes: ## Test a Kubernetes control plane through failures and a restore (KUBE=directory QUORATE=binary FROM=etcd)
-	@node/scripts/kubernetes.sh
-
-dist: ## Build a release archive and a container image in dist/ (ARCH=amd64|arm64 PGO=1)
-	@node/scripts/dist.sh
-	@$(if $(filter arm64,$(ARCH)),,node/scripts/check_dist.sh)
-
-# Uses the debug build, which detects overflows. With QUORATE=binary, nothing is built.
-torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,slow,disk,flip,wipe,old)
-	$(if $(QUORATE),,cargo build --workspace --bin torment $(if $(ETCD),,--bin quorate))
-	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD)$(FROM),etcd,quorate) \
-	  $(if $(FROM),--from "$(FROM)") --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))
+build-times: ## Measure the CPU time of each first result in a fresh clone (ONLY="run replay play edit test" COMMIT=HEAD)
+	@ONLY="$(ONLY)" COMMIT="$(COMMIT)" .ci/build-times.sh
