@@ -1,19 +1,36 @@
 # Run `make` to list the targets.
 
+# A variable from the command line reaches recipes and scripts through the environment, as it was typed:
+# make expands no `$` in it. A leading `~` means the home directory, which not every shell expands there.
+# So a recipe reads a file name as "$$NAME", and tests it with $(value NAME). .ci/file-names.sh checks that.
+# Give such a variable no target-specific default, which would take precedence over the command line.
+COMMANDS = CMD BEFORE AFTER
+unexport $(COMMANDS)
+expand_home = $(subst <edge>,,$(subst <edge>~<edge>,$(value HOME),$(subst <edge>~/,$(value HOME)/,<edge>$1<edge>)))
+define pass_literally
+override $1 := $$(call expand_home,$$(value $1))
+export $1
+endef
+$(foreach name,$(filter-out $(COMMANDS),$(.VARIABLES)), \
+  $(if $(findstring command line,$(origin $(name))),$(eval $(call pass_literally,$(name)))))
+# Takes a flag and the name of a variable, and passes the variable if it is set.
+option = $(if $(value $2),$1="$$$2")
+
 # If RUSTFLAGS is set, even to nothing, cargo ignores the `--cfg madsim` of .cargo/config.toml.
 ifneq ($(strip $(RUSTFLAGS)),)
-export RUSTFLAGS := $(RUSTFLAGS) --cfg madsim
+override RUSTFLAGS := $(RUSTFLAGS) --cfg madsim
+export RUSTFLAGS
 else
 unexport RUSTFLAGS
 endif
 
 SEED ?= 1
 SEEDS ?= 1..1000
-ENGINE ?= madsim
 # Selecting the whole workspace gives every target the same features, so they share compiled artifacts.
 WORKSPACE = --workspace$(if $(FEATURES), --features $(FEATURES))
 TEST = cargo test $(WORKSPACE) --no-fail-fast
-BUILT = $(or $(CARGO_TARGET_DIR),target)/debug
+BUILD_DIR = $${CARGO_TARGET_DIR:-target}
+BUILT = $(BUILD_DIR)/debug
 RUN = run $(if $(FEATURES),--features $(FEATURES))
 BUGS = cargo $(RUN) -q --bin quorate-bugs --
 
@@ -25,12 +42,11 @@ UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",car
 # A run with a planted bug (BUG=name) uses a copy of the source that contains all bugs.
 PLANTED = $(BUGS) cargo $(SIMULATOR_RUN)
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
-# Quotes a file name that has spaces. In others, the shell expands `~`.
-path = $(if $(word 2,$1),"$1",$1)
 GENERATE = $(if $(GENERATOR),--generator $(GENERATOR))
 SKIP_CHECKS = $(if $(IGNORE),--ignore '$(IGNORE)')
-SOURCE = $(if $(PLAN),--plan $(call path,$(PLAN)),--seed $(SEED)) $(GENERATE) $(SKIP_CHECKS)
-SAVE = $(if $(OUT),--out $(call path,$(OUT)))
+READ_PLAN = $(call option,--plan,PLAN)
+SOURCE = $(or $(READ_PLAN),--seed $(SEED)) $(GENERATE) $(SKIP_CHECKS)
+SAVE = $(call option,--out,OUT)
 WRITE_FORMAT = $(if $(FORMAT),--format $(FORMAT))
 
 .PHONY: help
@@ -59,16 +75,16 @@ exercise: ## Write one function of Raft in exercises/N, and have the simulator g
 
 lab-new: ## Copy a starter for the lab (KIT=python|go|rust DIR=my-raft)
 	@cargo build -p quorate-lab
-	@$(BUILT)/quorate-lab new $(or $(KIT),python) $(call path,$(or $(DIR),my-raft))
+	@"$(BUILT)/quorate-lab" new $(or $(KIT),python) -- "$${DIR:-my-raft}"
 
 # The lab shares almost no dependency with the workspace, so it is built alone. CMD is passed as for `chaos`.
 lab lab-new: export QUORATE_LAB_COMMAND := $(value CMD)
 lab: ## Grade your own Raft, in any language (CMD='python3 raft.py' DIR=directory STAGE=1 SEEDS=1..101 | SEED=n; SHRINK=0 HTML=file JSON=1)
 	@$(if $(value CMD),,echo "usage: make lab CMD='python3 raft.py' STAGE=1; see docs/lab/README.md" >&2; exit 2)
 	@cargo build -p quorate-lab
-	@unset MAKEFLAGS MAKELEVEL; exec $(BUILT)/quorate-lab $(if $(DIR),--dir $(call path,$(DIR))) $(if $(STAGE),--stage $(STAGE)) \
+	@unset MAKEFLAGS MAKELEVEL; exec "$(BUILT)/quorate-lab" $(call option,--dir,DIR) $(if $(STAGE),--stage $(STAGE)) \
 	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seed $(SEED))) \
-	  $(if $(KEEP),--keep $(KEEP)) $(if $(filter 0,$(SHRINK)),--no-shrink) $(if $(HTML),--html $(call path,$(HTML))) \
+	  $(call option,--keep,KEEP) $(if $(filter 0,$(SHRINK)),--no-shrink) $(call option,--html,HTML) \
 	  $(if $(filter-out 0,$(JSON)),--json) -- sh -c "$$QUORATE_LAB_COMMAND"
 
 ##@ Simulate
@@ -76,15 +92,14 @@ lab: ## Grade your own Raft, in any language (CMD='python3 raft.py' DIR=director
 
 sim: SIMULATOR_CONFIG = --config .cargo/unoptimized.toml
 sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name IGNORE=checks PLAN=file HTML=out.html WORLD=name)
-	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(call path,$(HTML)))
+	$(SIMULATE) run $(SOURCE) --engine $(or $(ENGINE),madsim) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(call option,--quiet --html,HTML)
 
 shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name IGNORE=checks OUT=file FORMAT=2|3)
 	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
 
-sweep: ENGINE = raw
 sweep: ## Simulate a range of seeds (SEEDS=1..1000 PLAN=file COUNTERS=1 ENGINE=raw|madsim BUG=name IGNORE=checks RELEASE=1 PGO=1)
-	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(GENERATE) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
-	  $(if $(PLAN),--plan $(call path,$(PLAN))) $(if $(COUNTERS),--counters)
+	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(or $(ENGINE),raw) $(GENERATE) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
+	  $(READ_PLAN) $(if $(COUNTERS),--counters)
 
 explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 FORMAT=2|3 RELEASE=1 PGO=1)
 	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) $(GENERATE) \
@@ -92,25 +107,24 @@ explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=nam
 
 startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file; BUG=name OUT=file)
 	$(SIMULATE) startup $(if $(BUG),--bug $(BUG)) $(SAVE) \
-	  $(if $(PLAN),--plan $(call path,$(PLAN)),$(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),--seed $(SEED)))
+	  $(or $(READ_PLAN),$(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),--seed $(SEED)))
 
 exhaust: ## Model-check a small cluster (BOUNDS="--timeouts 3 .." BUG=name RELEASE=1)
 	$(SIMULATE) exhaust $(or $(BOUNDS),--all) $(if $(BUG),--bug $(BUG))
 
 experiment: ## Measure a plan over a grid of settings, as CSV and SVG (NAME=figure-16|partial-partitions|regions|file SEEDS=1..11 IGNORE=checks OUT=directory)
-	$(UNPLANTED) experiment $(call path,$(NAME)) $(SAVE) $(SKIP_CHECKS) $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS))
+	$(UNPLANTED) experiment $(SAVE) $(SKIP_CHECKS) $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS)) $(if $(value NAME),-- "$$NAME")
 
 ##@ Test applications and real clusters
 .PHONY: chaos torment kubernetes bench
 
-# The shell gets CMD as it was typed: make expands no `$` in it, and passes no flags to a make in it.
-unexport CMD BEFORE AFTER
+# A command may itself run make, which must not inherit CMD or the flags of this one.
 chaos: export QUORATE_CHAOS_BEFORE := $(value BEFORE)
 chaos: export QUORATE_CHAOS_AFTER := $(value AFTER)
 chaos: export QUORATE_CHAOS_COMMAND := $(value CMD)
 chaos: ## Run any etcd application against a simulated cluster with faults (CMD='...' SEEDS=1..11 FAULT_SECONDS=20 WARM_UP=n BEFORE='...' AFTER='...' REPEAT=1 STRICT=1 TIMEOUT=80 BASE_PORT=n)
 	cargo build $(WORKSPACE) --bin quorate-chaos
-	@unset MAKEFLAGS MAKELEVEL; exec $(BUILT)/quorate-chaos --out $(call path,$(or $(OUT),$(dir $(BUILT))timelines)) \
+	@unset MAKEFLAGS MAKELEVEL; exec "$(BUILT)/quorate-chaos" --out="$${OUT:-$(BUILD_DIR)/timelines}" \
 	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seeds $(SEED))) \
 	  $(if $(FAULT_SECONDS),--fault-seconds $(FAULT_SECONDS)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) \
 	  $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(REPEAT),--repeat $(REPEAT)) $(if $(filter-out 0,$(STRICT)),--strict) \
@@ -119,9 +133,9 @@ chaos: ## Run any etcd application against a simulated cluster with faults (CMD=
 
 # Uses the debug build, which detects overflows. With QUORATE=binary, nothing is built.
 torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,slow,disk,flip,wipe,old)
-	$(if $(QUORATE),,cargo build --workspace --bin torment $(if $(ETCD),,--bin quorate))
-	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD)$(FROM),etcd,quorate) \
-	  $(if $(FROM),--from "$(FROM)") --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))
+	$(if $(value QUORATE),,cargo build --workspace --bin torment $(if $(value ETCD),,--bin quorate))
+	@"$(BUILT)/torment" --server="$${ETCD:-$${QUORATE:-$(BUILT)/quorate}}" --promises $(if $(value ETCD)$(value FROM),etcd,quorate) \
+	  $(call option,--from,FROM) --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))
 
 kubernetes: ## Test a Kubernetes control plane through failures and a restore (KUBE=directory QUORATE=binary FROM=etcd)
 	@node/scripts/kubernetes.sh
@@ -175,20 +189,19 @@ bugs: ## Verify that the simulator finds every planted bug (BUG=name SHRINK=seco
 mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
 	cargo run -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
 
-coverage: SEEDS = 1..10001
 coverage: ## Run many seeds, and list the lines of the core that none has reached (SEEDS=1..10001)
-	@sim/coverage.sh $(SEEDS)
+	@sim/coverage.sh $(if $(filter-out file,$(origin SEEDS)),$(SEEDS),1..10001)
 
 fuzz: ## Fuzz the parsers (TARGET=name SECONDS=120 INPUT=file)
-	@TARGET="$(TARGET)" TIME="$(SECONDS)" INPUT="$(INPUT)" sim/reached/fuzz.sh
+	@TIME="$(SECONDS)" sim/reached/fuzz.sh
 
 # In the debug build, which counts allocations. With QUORATE=program SIMULATOR=program nothing is built.
 counts: ## Check allocations, system calls, messages and instructions per operation (RECORD=1 updates the bounds)
-	$(if $(QUORATE),,cargo build --workspace --bin quorate --bin quorate-sim)
-	@QUORATE="$(or $(QUORATE),$(BUILT)/quorate)" SIMULATOR="$(or $(SIMULATOR),$(BUILT)/quorate-sim)" node/scripts/counts.sh
+	$(if $(value QUORATE),,cargo build --workspace --bin quorate --bin quorate-sim)
+	@QUORATE="$${QUORATE:-$(BUILT)/quorate}" SIMULATOR="$${SIMULATOR:-$(BUILT)/quorate-sim}" node/scripts/counts.sh
 
 upgrade: ## Test a rolling upgrade from each earlier release under load (OLD=binary)
 	@node/scripts/upgrade.sh
 
 build-times: ## Measure the CPU time of each first result in a fresh clone (ONLY="run replay play edit test" COMMIT=HEAD)
-	@ONLY="$(ONLY)" COMMIT="$(COMMIT)" .ci/build-times.sh
+	@.ci/build-times.sh

@@ -33,14 +33,17 @@ source node/scripts/cluster.sh
 
 step() { printf '\n--- %s\n' "$*"; }
 
-# Prints a command as one would type it.
-show() {
-  local line='$'
+# Quotes a command as one would type it.
+quote() {
+  local line='' apostrophe="'\\''"
   for word in "$@"; do
-    [[ $word =~ ^[[:alnum:]_.,:/=@-]+$ ]] && line+=" $word" || line+=" '$word'"
+    [[ $word =~ ^[[:alnum:]_.,:/=@-]+$ ]] || word="'${word//\'/$apostrophe}'"
+    line+=" $word"
   done
-  say "$line"
+  say "${line# }"
 }
+
+show() { say "\$ $(quote "$@")"; }
 
 # Prints a command, runs it and prints what it says.
 run() {
@@ -154,10 +157,10 @@ if [[ -n ${ONCE:-} ]]; then
 fi
 step "The cluster runs until you press Ctrl-C. Try these in another terminal:"
 cat <<END
-  ${CTL[*]} --endpoints $ALL put key value
-  ${CTL[*]} --endpoints $ALL get key
+  $(quote "${CTL[@]}") --endpoints $ALL put key value
+  $(quote "${CTL[@]}") --endpoints $ALL get key
   ETCDCTL_API=3 etcdctl --endpoints $ALL endpoint status -w table
-  ${CTL[*]} --endpoints $ALL status
+  $(quote "${CTL[@]}") --endpoints $ALL status
   kill -STOP ${PID[$FIRST]}; sleep 10; kill -CONT ${PID[$FIRST]}    # and watch $PAGE
 END
 trap 'stop_all; say "All members have stopped."; exit 0' INT

@@ -119,10 +119,17 @@ async fn interrupted() -> &'static str {
     }
 }
 
+/// Splits a command at spaces, unless all of it is the name of a file.
+fn words(command: &str) -> Vec<String> {
+    if Path::new(command).is_file() {
+        return vec![command.to_owned()];
+    }
+    command.split_whitespace().map(str::to_owned).collect()
+}
+
 /// Runs one round per requested minute, and stops at the first failure.
 async fn torment(options: &Options) -> Result<Option<Failure>, String> {
     let first = options.seed.unwrap_or_else(seed_from_clock);
-    let words = |command: &String| command.split_whitespace().map(str::to_owned).collect();
     let progress_bar = progress();
     let mut total = Total::default();
     for seed in (0..options.minutes).map(|offset| first.wrapping_add(offset)) {

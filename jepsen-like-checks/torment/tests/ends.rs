@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn torment(directory: &Path) -> Child {
-    let server = directory.join("server");
+    let server = directory.join("a server's file");
     let mut script = fs::File::create(&server).unwrap();
     script.write_all(b"#!/bin/sh\nexec sleep 600\n").unwrap();
     script.set_permissions(fs::Permissions::from_mode(0o755)).unwrap();
