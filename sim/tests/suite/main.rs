@@ -7,6 +7,7 @@
 //! determinism   runs are identical across processes and thread counts
 //! plans, fuzz   the text format of plans
 //! generators    earlier generators keep their plans
+//! released      plans that earlier releases wrote
 //! notation      percentages, fractions, and followers as targets
 //! effects       warnings of faults without effect; the manual's plans have none
 //! replay        a replay reproduces and locates a failure
@@ -49,6 +50,7 @@ mod notation;
 mod page;
 mod plans;
 mod reads;
+mod released;
 mod replay;
 mod scenarios;
 mod shrinking;
