@@ -176,7 +176,7 @@ fix: ## Apply clippy's fixes and format the source
 
 traces: ## Regenerate the golden traces and the reference of plan settings; review the diff like code
 	INSTA_UPDATE=always cargo test $(WORKSPACE) --exclude quorate-sim --test suite traces::
-	INSTA_UPDATE=always cargo test $(WORKSPACE) --lib the_reference_has_the_current_settings
+	INSTA_UPDATE=always cargo test $(WORKSPACE) --exclude quorate-testkit --lib the_reference_has_the_current_settings
 
 ##@ For maintainers
 .PHONY: bugs mutants coverage fuzz counts upgrade build-times
