@@ -3,7 +3,6 @@
 #![warn(clippy::print_stderr, reason = "it can panic: use `to_stderr!`")]
 
 pub mod bench;
-mod compat;
 pub mod ctl;
 mod invocation;
 mod output;

@@ -34,7 +34,6 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
-pub use crate::compat::client::*;
 use crate::connector::{Connector, DialTarget, LastTlsError};
 use crate::credentials::{self, Login, Token, require_leader};
 use crate::failure::{Exit, Failure};

@@ -25,8 +25,6 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
-pub use crate::compat::connector::*;
-
 /// Connects to one endpoint.
 #[derive(Clone)]
 pub struct Connector {

@@ -22,8 +22,6 @@ use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData};
 use hickory_resolver::system_conf;
 
-pub use crate::compat::dns::*;
-
 /// More records than any cluster has.
 const MAX_RECORDS: usize = 100;
 

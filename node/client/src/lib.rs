@@ -6,7 +6,6 @@
 #![warn(clippy::print_stderr, reason = "it can panic: use `to_stderr!`")]
 
 pub mod client;
-mod compat;
 pub mod connector;
 pub mod credentials;
 pub mod destination;

@@ -33,7 +33,6 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::client::{self, Client, Connected};
-pub use crate::compat::watchers::*;
 use crate::status::{error_text, is_leaderless};
 
 /// The watch id of a message for all watchers of a stream.

@@ -34,7 +34,6 @@ use quorate_server::internal::{abort, run_tool};
 
 use self::backup::BackupFile;
 use self::flags::{Command, Line, Snapshot};
-pub use crate::compat::utl::*;
 use crate::invocation::{display_name, finish};
 
 const HASH_BATCH_RECORDS: usize = 100_000;

@@ -36,19 +36,9 @@ enum Kind {
 }
 
 impl Destination {
-    /// Validates a path or URL and, for S3, the `AWS_*` variables, without contacting it. A failed
-    /// S3 request is retried up to `retries` times.
+    /// Parses a path or URL, without contacting it. A failed S3 request is retried up to `retries`
+    /// times. Unusable `AWS_*` variables cause a warning, and fail each request.
     pub fn new(url: &str, retries: usize) -> io::Result<Self> {
-        let destination = Self::lenient(url, retries)?;
-        if let Kind::S3(bucket) = &destination.0 {
-            bucket.validate()?;
-        }
-        Ok(destination)
-    }
-
-    /// Like `new`, but unusable variables cause a warning, and fail each request instead.
-    #[doc(hidden)]
-    pub fn lenient(url: &str, retries: usize) -> io::Result<Self> {
         if let Some(rest) = url.strip_prefix("s3://") {
             let variables = env::vars_os()
                 .map(|(name, value)| (name.display().to_string(), value.display().to_string()));
@@ -71,6 +61,14 @@ impl Destination {
             return Err(invalid("~ is not expanded here; use the full path"));
         }
         Ok(Self(Kind::Directory(std::path::absolute(path)?.components().collect())))
+    }
+
+    /// Fails if the `AWS_*` variables are unusable.
+    pub fn validate(&self) -> io::Result<()> {
+        match &self.0 {
+            Kind::Directory(_) => Ok(()),
+            Kind::S3(bucket) => bucket.validate(),
+        }
     }
 
     /// Describes the `AWS_*` variables that are ignored or invalid, without their values.

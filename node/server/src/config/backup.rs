@@ -50,7 +50,7 @@ impl BackupFlags {
         }
         let Some(url) = backup_url else { return Ok(None) };
         // The archiver decides when to retry.
-        let destination = Destination::lenient(&url, 0)
+        let destination = Destination::new(&url, 0)
             .map_err(|error| UsageError::new(format!("--backup-url: {error}")))?;
         let mut own = wal.into_iter().chain([data]).flat_map(absolute).map(|it| resolve(&it));
         if destination

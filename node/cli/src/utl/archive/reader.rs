@@ -60,8 +60,10 @@ impl Reader {
         generation: Option<GenerationId>,
         retry: Option<ReadRetry>,
     ) -> Result<Self, Failure> {
-        let destination = Destination::new(url, if retry.is_some() { 0 } else { RETRIES })
-            .map_err(|error| Failure::new(Exit::Arguments, format!("invalid archive: {error}")))?;
+        let invalid = |error| Failure::new(Exit::Arguments, format!("invalid archive: {error}"));
+        let retries = if retry.is_some() { 0 } else { RETRIES };
+        let destination = Destination::new(url, retries).map_err(invalid)?;
+        destination.validate().map_err(invalid)?;
         for warning in destination.warnings() {
             to_stderr!("Warning: {warning}");
         }
