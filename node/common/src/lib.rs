@@ -21,6 +21,7 @@ pub mod metrics;
 pub mod net;
 pub mod platform;
 pub mod runtime;
+pub mod shell;
 pub mod stream;
 pub mod systemd;
 pub mod text_file;

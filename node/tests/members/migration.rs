@@ -76,7 +76,7 @@ fn check_membership(release: &Release, flag: &str) {
     second.kill();
     fs::write(first.data.join("member/wal/stray.wal"), "not a WAL segment").unwrap();
 
-    let cluster = format!("--initial-cluster m0={},m1={} ", first.peer_url, second.peer_url);
+    let cluster = format!("--initial-cluster 'm0={},m1={}' ", first.peer_url, second.peer_url);
     for output in [migrate(&first), migrate(&second)] {
         for expected in [
             "has 4 members".to_owned(),

@@ -316,7 +316,7 @@ async fn host_whitelist_applies_to_http_but_not_grpc() {
     assert!(get_version(&server, "Host: quorate.example:2379").starts_with("HTTP/1.0 200"));
     let rejection = get_version(&server, "Host: evil.example");
     assert!(rejection.starts_with("HTTP/1.0 421"), "{rejection}");
-    assert!(rejection.contains("--host-whitelist \"evil.example\""), "{rejection}");
+    assert!(rejection.contains("--host-whitelist evil.example\n"), "{rejection}");
     // This client's authority is 127.0.0.1, which is not listed.
     server.client().await.put("key", "value").await.unwrap();
 }

@@ -1,11 +1,12 @@
 //! Follows the steps in fatal startup errors, with the commands exactly as they are printed.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::common::cluster::{assert_equal, put_with_retry, start_all, started};
-use crate::common::{Server, files, run_to_exit, wait};
+use crate::common::{Server, files, quorate, run_to_exit, wait};
 use crate::copies::recorded;
 use crate::directories::copy_all;
 use crate::membership::{ctl, grow, id_of};
@@ -356,4 +357,53 @@ async fn check_later_copy_exits(restarts: usize) {
     ctl(&members, printed(&error, "member remove"));
     add_again(&mut members, ahead, add_command(&error));
     assert_recovered(&members).await;
+}
+
+/// Asserts that a shell passes `word` to the printed command as one argument.
+#[track_caller]
+fn assert_passed(line: &str, word: &str) {
+    let mut shell = Command::new("/bin/sh");
+    shell.env_clear().args(["-c", &format!("quorate() {{ printf '%s\\n' \"$@\"; }}; {line}")]);
+    let (_, arguments) = run_to_exit(shell);
+    assert!(arguments.lines().any(|argument| argument == word), "{line}: {arguments}");
+}
+
+#[test]
+fn remedies_quote_directories_and_names() {
+    let directory = tempfile::tempdir().unwrap();
+    let [of_etcd, restored, backup] =
+        ["etcd's data$x", "my data$x", "backup.db"].map(|name| directory.path().join(name));
+    let [of_etcd, restored, backup] = [&of_etcd, &restored, &backup].map(|it| it.to_str().unwrap());
+
+    fs::create_dir_all(format!("{of_etcd}/member/snap")).unwrap();
+    fs::write(format!("{of_etcd}/member/snap/db"), "").unwrap();
+    let member = Server::single().with_instead(&format!("--data-dir={of_etcd}"));
+    let error = error_of(&member, "the data of an etcd member");
+    let migrate = printed(&error, "quorate utl migrate").lines().next().unwrap();
+    assert_passed(migrate, of_etcd);
+    assert_passed(migrate, &format!("{of_etcd}.quorate"));
+
+    let mut first = Server::single();
+    first.run();
+    let name = "rack 2$x";
+    let stranger = Server::joining(name, |peer| format!("m0={},{name}={peer}", first.peer_url));
+    assert_passed(printed(&error_of(&stranger, "no member"), "quorate ctl member add"), name);
+
+    let run = |args: &[&str]| {
+        let mut command = quorate();
+        command.args(args);
+        run_to_exit(command).1
+    };
+    run(&["ctl", "--endpoints", &first.client_url, "put", "k", "v"]);
+    run(&["ctl", "--endpoints", &first.client_url, "snapshot", "save", backup]);
+    let report = run(&["utl", "snapshot", "restore", backup, "--data-dir", restored]);
+    assert_passed(&format!("quorate {}", printed(&report, "--data-dir")), restored);
+
+    let tables = files(Path::new(restored)).into_keys();
+    for table in tables.filter(|path| path.parent().is_some_and(|it| it.ends_with("tables"))) {
+        let file = fs::File::options().write(true).open(Path::new(restored).join(table));
+        file.unwrap().write_all_at(b"XXXXXXXX", 20).unwrap();
+    }
+    let error = run(&["utl", "snapshot", "save", "--data-dir", restored, backup]);
+    assert_passed(printed(&error, "quorate utl snapshot save --salvage"), restored);
 }

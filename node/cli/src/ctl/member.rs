@@ -10,7 +10,7 @@ use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::cluster_client::ClusterClient;
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
-use quorate_common::{go, to_stderr};
+use quorate_common::{go, shell, to_stderr};
 use quorate_core::api::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest, MoveLeaderRequest,
@@ -130,7 +130,7 @@ fn name_and_peer_urls(
     if let Some(more) = others.first().filter(|_| !urls.is_empty() || others.len() > 1) {
         return Err(invalid_argument(&format!(
             "too many arguments, did you mean --peer-urls={}",
-            text(more)?
+            shell::quote(text(more)?)
         )));
     }
     for other in others {

@@ -4,8 +4,10 @@
 //! A restore creates only voters, and each of them counts toward the quorum. Learners and members
 //! that never started are therefore added afterwards.
 
+use std::ffi::OsStr;
 use std::path::Path;
 
+use quorate_common::shell;
 use quorate_server::internal::etcd::{Member, Members};
 
 use super::flags::DEFAULT_TOKEN;
@@ -20,7 +22,7 @@ pub fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &str) ->
     let cluster = restored
         .iter()
         .flat_map(|(name, member)| member.peer_urls.iter().map(move |url| format!("{name}={url}")));
-    let cluster = flag("initial-cluster", &cluster.collect::<Vec<_>>().join(","));
+    let cluster = flag("initial-cluster", cluster.collect::<Vec<_>>().join(","));
     let token = (token != DEFAULT_TOKEN).then(|| flag("initial-cluster-token", token));
     let mut lines = vec![
         format!(
@@ -30,8 +32,8 @@ pub fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &str) ->
         ),
         format!(
             "  quorate utl snapshot save{}{} backup.db",
-            flag("data-dir", &data.to_string_lossy()),
-            wal.map(|wal| flag("wal-dir", &wal.to_string_lossy())).unwrap_or_default()
+            flag("data-dir", data),
+            wal.map(|wal| flag("wal-dir", wal)).unwrap_or_default()
         ),
         "Use the backup with the highest term, and then the highest index, on every machine:"
             .to_owned(),
@@ -40,8 +42,8 @@ pub fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &str) ->
         format!(
             "  quorate utl snapshot restore backup.db{}{cluster}{}{}{}",
             flag("name", name),
-            flag("initial-advertise-peer-urls", &member.peer_urls.join(",")),
-            flag("data-dir", &format!("{name}.quorate")),
+            flag("initial-advertise-peer-urls", member.peer_urls.join(",")),
+            flag("data-dir", format!("{name}.quorate")),
             token.as_deref().unwrap_or_default()
         )
     }));
@@ -52,8 +54,8 @@ pub fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &str) ->
     }
     lines.extend(added.iter().map(|(name, member)| {
         let learner = if member.is_learner { " --learner" } else { "" };
-        let urls = flag("peer-urls", &member.peer_urls.join(","));
-        format!("  quorate ctl member add {}{learner}{urls}", quoted(name))
+        let urls = flag("peer-urls", member.peer_urls.join(","));
+        format!("  quorate ctl member add {}{learner}{urls}", shell::quote(name))
     }));
     lines.join("\n")
 }
@@ -70,17 +72,8 @@ fn unique_name(id: u64, member: &Member, members: &Members) -> String {
     }
 }
 
-fn flag(name: &str, value: &str) -> String {
-    format!(" --{name} {}", quoted(value))
-}
-
-/// Quotes a word for the shell if necessary.
-fn quoted(word: &str) -> String {
-    let is_plain = |char: char| char.is_alphanumeric() || "-_.,:/=@+".contains(char);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
+fn flag(name: &str, value: impl AsRef<OsStr>) -> String {
+    format!(" --{name} {}", shell::quote(value))
 }
 
 #[cfg(test)]
@@ -103,7 +96,7 @@ mod tests {
             steps(&[1, 2].map(member).into(), Path::new("my data"), Some(Path::new("w")), "t");
         for expected in [
             "save --data-dir 'my data' --wal-dir w backup.db",
-            "--name m-2 --initial-cluster m-1=u1,m-2=u2 --initial-advertise-peer-urls u2",
+            "--name m-2 --initial-cluster 'm-1=u1,m-2=u2' --initial-advertise-peer-urls u2",
             "--initial-cluster-token t",
         ] {
             assert!(text.contains(expected), "{text}");

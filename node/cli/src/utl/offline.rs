@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::digest::{Context, SHA256};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::fs::make_directory;
-use quorate_common::to_stderr;
 use quorate_common::url::Url;
+use quorate_common::{shell, to_stderr};
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::store::{BackupStep, Database, Restoration, Store};
 use quorate_core::types::LogId;
@@ -192,7 +192,7 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
         "migrated {} keys at revision {} as member {name}: start it with --data-dir {}",
         store.keys(),
         store.revision(),
-        target.data.display()
+        shell::quote(&target.data)
     );
     Ok(())
 }

@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 
 use quorate_client::failure::{Exit, Failure};
-use quorate_common::to_stderr;
 use quorate_common::url::Url;
+use quorate_common::{shell, to_stderr};
 use quorate_core::store::{Database, Restoration, Store};
 use quorate_server::internal::{InitialCluster, Target, abort, parse_initial_cluster};
 
@@ -50,12 +50,12 @@ pub fn restore(flags: Restore) -> Result<(), Failure> {
     let store = Store::open_backup_or(database, restoration, abort).map_err(file_error)?;
     write_as_owner_of(&target.data);
     target.create(&initial_members, &store).map_err(failed)?;
-    let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));
+    let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", shell::quote(wal)));
     to_stderr!(
         "restored {} keys at revision {} for member {name}: start it with --data-dir {}{}",
         store.keys(),
         store.revision(),
-        target.data.display(),
+        shell::quote(&target.data),
         wal.unwrap_or_default()
     );
     Ok(())

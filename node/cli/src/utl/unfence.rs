@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_client::failure::Failure;
-use quorate_common::to_stderr;
+use quorate_common::{shell, to_stderr};
 use quorate_server::internal::{FORCE_WARNING, Unfenced, unfence_with};
 
 use super::failed;
@@ -18,8 +18,8 @@ pub fn run(data: &Path, wal: Option<&Path>, force: bool) -> Result<(), Failure> 
         Unfenced::RolledBack([data, wal]) => to_stderr!(
             "Warning: {FORCE_WARNING}. To save those writes, run `quorate utl snapshot save \
              --data-dir {} --wal-dir {} FILE`; afterward, you may delete both directories",
-            data.display(),
-            wal.display()
+            shell::quote(data),
+            shell::quote(wal)
         ),
     }
     println!("etcd can start on {} again", data.display());

@@ -16,6 +16,7 @@ use http_body_util::Full;
 use tonic::body::Body;
 
 use crate::logging::throttle::Throttle;
+use crate::shell;
 
 /// The accepted host names. An empty list accepts all.
 #[derive(Clone, Default, Debug)]
@@ -58,9 +59,10 @@ impl Hosts {
              To fix this, choose one of the following options:\n\
              - Enable TLS, then any HTTPS request will be allowed.\n\
              - Add the hostname you want to use to the whitelist in settings.\n  \
-               - e.g. etcd --host-whitelist {host:?}\n\n\
+               - e.g. etcd --host-whitelist {}\n\n\
              This requirement has been added to help prevent \"DNS Rebinding\" attacks \
-             (CVE-2018-5702).\n\n"
+             (CVE-2018-5702).\n\n",
+            shell::quote(host)
         );
         let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
         *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;

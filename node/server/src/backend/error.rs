@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::{fmt, fs, io};
 
+use quorate_common::shell;
 use quorate_core::store::Damage;
 
 use crate::error::ErrorKind;
@@ -74,7 +75,7 @@ pub fn salvage_advice(path: &Path) -> String {
     format!(
         "if no other member has the data, save what is readable from the stopped member with \
          `quorate utl snapshot save --salvage --data-dir {} FILE`, adding its --wal-dir if it has one",
-        root.unwrap_or(Path::new("DIR")).display()
+        shell::quote(root.unwrap_or(Path::new("DIR")))
     )
 }
 

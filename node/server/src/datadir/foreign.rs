@@ -6,6 +6,8 @@
 use std::fs;
 use std::path::Path;
 
+use quorate_common::shell;
+
 use super::DRAFT;
 use crate::error::{Error, ErrorKind};
 
@@ -28,11 +30,12 @@ pub fn reject_foreign(root: &Path) -> Result<(), Error> {
     }
     let shown = root.display();
     if belongs_to_etcd(&root.join("member")) {
+        let old = shell::quote(root);
         return Err(ErrorKind::Startup.with(format!(
             "{shown} contains the data of an etcd member; nothing was changed. To migrate it \
              in place, restart each member in turn with --migrate-from-etcd. To convert a copy \
-             instead, stop etcd and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
-             {shown}.quorate\n  quorate --data-dir {shown}.quorate   (and the other flags)"
+             instead, stop etcd and run\n  quorate utl migrate --data-dir {old} --new-data-dir \
+             {old}.quorate\n  quorate --data-dir {old}.quorate   (and the other flags)"
         )));
     }
     if root.join(DRAFT).exists() && !root.join("member").exists() {
@@ -45,7 +48,7 @@ pub fn reject_foreign(root: &Path) -> Result<(), Error> {
     if root.join("wal").is_dir() && root.join("store").is_dir() {
         return Err(ErrorKind::Startup.with(format!(
             "{shown} is a subdirectory of a data directory; nothing was changed. Use --data-dir {}",
-            root.parent().unwrap_or(root).display()
+            shell::quote(root.parent().unwrap_or(root))
         )));
     }
     let marker = MARKERS.iter().find(|(marker, _)| root.join(marker).exists());

@@ -2,8 +2,7 @@
 //!
 //! A starting member cannot know whether its peers have a quorum, so it gives steps for each case.
 
-use std::path::Path;
-
+use quorate_common::shell;
 use quorate_core::startup::{Refusal, Rejection};
 use quorate_core::types::NodeId;
 
@@ -35,15 +34,14 @@ pub struct Advice {
 impl Advice {
     /// Builds the advice for `member`, whose ID may have been lost with its WAL.
     pub fn new(config: &Config, member: Option<NodeId>) -> Self {
-        let path = |path: &Path| quoted(&path.to_string_lossy());
         let urls = url_strings(&config.advertise_peer);
         let alone: Vec<String> = urls.iter().map(|url| format!("{}={url}", config.name)).collect();
         Self {
-            root: path(&config.data_dir),
-            wal: config.wal_dir.as_deref().map(path),
-            name: quoted(&config.name),
-            peer_urls: quoted(&urls.join(",")),
-            initial_cluster: quoted(&alone.join(",")),
+            root: shell::quote(&config.data_dir),
+            wal: config.wal_dir.as_deref().map(shell::quote),
+            name: shell::quote(&config.name),
+            peer_urls: shell::quote(urls.join(",")),
+            initial_cluster: shell::quote(alone.join(",")),
             member: member.map_or_else(|| "ID (see member list)".to_owned(), |id| id.to_string()),
             uses_discovery: config.discovery.is_some(),
         }
@@ -147,14 +145,6 @@ impl Advice {
              member with --data-dir NEW_DIR{wal}; add any others to it with empty directories"
         )
     }
-}
-
-/// Quotes a word if a shell would split or expand it.
-fn quoted(word: &str) -> String {
-    if word.chars().all(|it| it.is_alphanumeric() || "/._-:,=@+".contains(it)) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Logs etcd's line for a removed member. Start scripts wait for it, and then add the member again.

@@ -1,5 +1,6 @@
 //! Error messages for failed discovery, with their remedies.
 
+use quorate_common::shell;
 use quorate_core::discovery::Refusal;
 
 use super::registry::{prefix, size_key};
@@ -67,20 +68,21 @@ fn how_to_add(config: &Config) -> String {
         "to add this member, run quorate ctl member add {} --peer-urls={} against the cluster's \
          --endpoints, and start it with the printed --initial-cluster and \
          --initial-cluster-state instead of the discovery flags",
-        config.name,
-        url_strings(&config.advertise_peer).join(",")
+        shell::quote(&config.name),
+        shell::quote(url_strings(&config.advertise_peer).join(","))
     )
 }
 
 fn set_size(discovery: &Discovery) -> String {
     match discovery {
         Discovery::Service(service) => {
-            format!("curl -X PUT {}/_config/size -d value=3", service.url())
+            let url = shell::quote(format!("{}/_config/size", service.url()));
+            format!("curl -X PUT {url} -d value=3")
         }
         Discovery::Registry(registry) => format!(
             "quorate ctl --endpoints={} put {} 3",
-            registry.client.endpoints.join(","),
-            size_key(&registry.token)
+            shell::quote(registry.client.endpoints.join(",")),
+            shell::quote(size_key(&registry.token))
         ),
         Discovery::Domain(_) => String::new(),
     }

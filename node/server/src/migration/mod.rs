@@ -24,6 +24,7 @@ pub mod unfence;
 
 use std::fs::File;
 
+use quorate_common::shell;
 use quorate_core::migration::{Participant, Stage, Status};
 use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal;
@@ -109,9 +110,10 @@ fn inspect(
             return Ok(None);
         }
         return Err(ErrorKind::Startup.with(format!(
-            "{0} is fenced for a migration from etcd: start with --migrate-from-etcd to continue, \
-             or run `quorate utl unfence --data-dir {0}` to return to etcd",
-            root.display()
+            "{} is fenced for a migration from etcd: start with --migrate-from-etcd to continue, \
+             or run `quorate utl unfence --data-dir {}` to return to etcd",
+            root.display(),
+            shell::quote(root)
         )));
     }
     let source = Source::read(config, &|| listeners.report_lookups())

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_common::shell;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::migration::{Log, Participant, Stage, Status};
 use quorate_core::types::NodeId;
@@ -83,16 +84,17 @@ pub fn blocked(config: &Config, participant: &Participant, reason: &str) -> Stri
 /// Explains that the member has committed entries that the chosen log lacks.
 pub fn diverged(config: &Config, chosen: &Log) -> String {
     let root = config.data_dir.display();
-    let wal = config.wal_dir.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));
+    let wal = config.wal_dir.as_ref().map(|wal| format!(" --wal-dir {}", shell::quote(wal)));
     format!(
         "{root} has writes that etcd committed, but that the migrated cluster lacks: it continued \
          from the log of member {}, which ends at term {}, index {}. etcd's files are unchanged. \
-         Save those writes with `quorate utl snapshot save --data-dir {root}{} FILE`. Then either \
+         Save those writes with `quorate utl snapshot save --data-dir {}{} FILE`. Then either \
          stop all members and restore FILE on each, which discards the writes since the migration, \
          or restore it elsewhere, copy the missing keys, {REPLACE}",
         NodeId(chosen.owner),
         chosen.term,
         chosen.index,
+        shell::quote(&config.data_dir),
         wal.unwrap_or_default()
     )
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_common::clock::TICK;
 use quorate_common::url::Url;
-use quorate_common::version;
+use quorate_common::{shell, version};
 use quorate_core::startup::{RunningCluster, Search, SearchStep};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
@@ -123,8 +123,9 @@ fn not_listed_error(config: &Config, own: Option<Identity>) -> String {
     let urls = url_strings(&config.advertise_peer).join(",");
     format!(
         "the cluster has no member with the peer URLs {urls}: add it with quorate ctl member add {} \
-         --peer-urls={urls}, and then start it. {WITHOUT_QUORUM}",
-        config.name
+         --peer-urls={}, and then start it. {WITHOUT_QUORUM}",
+        shell::quote(&config.name),
+        shell::quote(&urls)
     )
 }
 

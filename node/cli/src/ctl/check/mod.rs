@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use quorate_client::client::{Client, RetryPolicy, revision};
 use quorate_client::failure::{Exit, Failure};
-use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_common::{go, shell};
 use quorate_core::api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, RangeRequest,
 };
@@ -66,7 +66,7 @@ impl<'a> Check<'a> {
         let request = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
         if !kv::range(&client, request).await?.kvs.is_empty() {
             let quoted = go::quote(prefix.as_bytes());
-            let advice = format!("{quote}etcdctl del --prefix {prefix}{quote}");
+            let advice = format!("{quote}etcdctl del --prefix {}{quote}", shell::quote(prefix));
             let text = format!("prefix {quoted} has keys. Delete with {advice} first");
             return Err(Failure::new(Exit::Input, text));
         }
