@@ -12,11 +12,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
+use chrono::{Local, Utc};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use time::{OffsetDateTime, UtcOffset};
-
-use super::format_timestamp;
 
 const GZIP_SUFFIX: &str = ".gz";
 
@@ -50,10 +48,10 @@ impl Backups {
 
     /// Returns the path for a file that is rotated now.
     pub fn next_path(&self) -> PathBuf {
-        let now = OffsetDateTime::now_utc();
-        let offset = if self.policy.is_local { UtcOffset::local_offset_at(now).ok() } else { None };
+        let now =
+            if self.policy.is_local { Local::now().naive_local() } else { Utc::now().naive_utc() };
         let (prefix, suffix) = affixes(&self.path);
-        let time = format_timestamp(offset.map_or(now, |offset| now.to_offset(offset)), '-');
+        let time = now.format("%Y-%m-%dT%H-%M-%S%.3f");
         self.path.with_file_name(format!("{prefix}{time}{suffix}"))
     }
 

@@ -7,8 +7,8 @@
 
 use std::fmt;
 
+use chrono::Utc;
 use serde_json::Value;
-use time::OffsetDateTime;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -33,14 +33,14 @@ where
     ) -> fmt::Result {
         let mut fields = Fields::default();
         event.record(&mut fields);
-        let (data, now) = (event.metadata(), OffsetDateTime::now_utc());
+        let (data, now) = (event.metadata(), Utc::now());
         let file = fields.file.as_deref().or(data.file()).unwrap_or_default();
         let line = fields.line.or(data.line().map(u64::from)).unwrap_or_default();
         write!(
             writer,
-            r#"{{"level":"{}","ts":"{}Z","caller":{},"msg":{}"#,
+            r#"{{"level":"{}","ts":"{}","caller":{},"msg":{}"#,
             level_name(*data.level()),
-            format_timestamp(now, ':'),
+            format_timestamp(now),
             Value::from(format!("{}:{line}", short_path(file))),
             Value::from(fields.message),
         )?;

@@ -31,7 +31,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use time::OffsetDateTime;
+use chrono::{DateTime, SecondsFormat, Utc};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -147,15 +147,9 @@ fn open_file(path: &Path, rotation: Option<Rotation>) -> io::Result<(Sink, bool)
     Ok((sink, is_terminal))
 }
 
-/// Formats a timestamp to the millisecond, with the given separator between hours, minutes and
-/// seconds.
-pub fn format_timestamp(time: OffsetDateTime, separator: char) -> String {
-    let (year, month, day) = time.to_calendar_date();
-    let (hour, minute, second, milli) = time.to_hms_milli();
-    format!(
-        "{year:04}-{:02}-{day:02}T{hour:02}{separator}{minute:02}{separator}{second:02}.{milli:03}",
-        u8::from(month)
-    )
+/// Formats a time as `2026-12-21T05:08:00.123Z`.
+pub fn format_timestamp(time: DateTime<Utc>) -> String {
+    time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 /// Reports why the process is exiting, on stderr and in the log. Skips the log if it goes to the

@@ -11,9 +11,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chrono::{DateTime, FixedOffset, SecondsFormat};
+use chrono::{DateTime, FixedOffset};
 use clap::{Args, Subcommand, value_parser};
 use quorate_client::failure::Failure;
+use quorate_common::logging::format_timestamp;
 use quorate_common::{clock, go, to_stderr};
 use quorate_core::archive::{
     CLOCK, Catalog, Generation, GenerationId, Mark, Reports, Restorer, Target,
@@ -220,7 +221,7 @@ fn parse_time(text: &str) -> Result<u64, &'static str> {
 
 fn timestamp(mark: Mark) -> String {
     let time = DateTime::from_timestamp_millis(mark.unix_ms.cast_signed()).unwrap_or_default();
-    time.to_rfc3339_opts(SecondsFormat::Millis, true)
+    format_timestamp(time)
 }
 
 fn print_line(line: impl Display) -> Result<(), Failure> {

@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use chrono::Utc;
 use prost::Message;
 use quorate_common::logging::format_timestamp;
 use quorate_common::metrics::values::Counter;
@@ -27,7 +28,6 @@ use quorate_core::api::{Failure, METHODS, Method, Response as Applied};
 use quorate_core::raft::Entry;
 use quorate_core::router::Response;
 use quorate_core::store::{InParts, OmittedPairs};
-use time::OffsetDateTime;
 
 pub use self::summary::Summary;
 
@@ -211,7 +211,7 @@ impl SlowLog {
         let [consensus, store, password, memory] = stopwatch.phases;
         let (count, size) = size.unzip();
         tracing::warn!(
-            "start time" = format!("{}Z", format_timestamp(OffsetDateTime::now_utc() - stopwatch.begin.elapsed(), ':')),
+            "start time" = format_timestamp(Utc::now() - stopwatch.begin.elapsed()),
             "time spent" = ?stopwatch.total(),
             remote = remote.map(tracing::field::display),
             "response type" = name(summary.method),

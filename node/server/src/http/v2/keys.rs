@@ -1,8 +1,10 @@
 //! Parses `/v2/keys` requests and formats their responses.
 
+use chrono::{DateTime, Datelike};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use quorate_common::clock::now;
 use quorate_common::http::response::{JSON, with_type};
+use quorate_common::logging::format_timestamp;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Action, V2Change, V2Delete, V2Event, V2Node, V2Put};
 use quorate_core::api::{
@@ -11,7 +13,6 @@ use quorate_core::api::{
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse, V2Get, V2Wait};
 use quorate_core::store::v2_path;
 use serde::Serialize;
-use time::OffsetDateTime;
 use tonic::body::Body;
 
 use super::form::Form;
@@ -285,12 +286,11 @@ fn node_json(node: &V2Node, now: i64) -> NodeJson {
 
 /// Formats a Unix time as `2026-12-21T05:08:00.123Z`.
 pub fn format_time(millis: i64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(millis) * 1_000_000);
-    // The year has more than four digits.
-    let Ok(time) = time else { return "9999-12-31T23:59:59Z".to_owned() };
-    let (date, (hour, minute, second, milli)) = (time.date(), time.to_hms_milli());
-    let (year, month, day) = (date.year(), u8::from(date.month()), date.day());
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
+    match DateTime::from_timestamp_millis(millis) {
+        Some(time) if time.year() <= 9999 => format_timestamp(time),
+        // RFC 3339 has only four digits for the year.
+        Some(_) | None => "9999-12-31T23:59:59Z".to_owned(),
+    }
 }
 
 const fn name(action: V2Action) -> &'static str {
