@@ -61,7 +61,6 @@
 
 #![forbid(unsafe_code)]
 
-mod compat;
 pub mod explain;
 pub mod history;
 pub mod lease;

@@ -1,5 +1,5 @@
 //! Selects the active bug of a thread. This module exists only in the planted copy, where the tool
-//! appends `BUGS`: the name and description of every bug.
+//! appends `BUGS`: the name of every bug.
 
 extern crate std;
 
@@ -23,8 +23,12 @@ pub fn is_any_active() -> bool {
 /// Activates the bug with this name, or else the one that `QUORATE_MISTAKE` names, if any.
 pub fn activate(name: Option<&str>) {
     let mistake = std::env::var("QUORATE_MISTAKE").ok();
-    let name = name.or(mistake.as_deref());
-    ACTIVE.set(BUGS.iter().position(|bug| Some(bug.0) == name));
+    let position = |name| {
+        let found = BUGS.iter().position(|bug| *bug == name);
+        found.unwrap_or_else(|| panic!("sim/bugs has no bug {name}"))
+    };
+    let name = name.or(mistake.as_deref().filter(|name| !name.is_empty()));
+    ACTIVE.set(name.map(position));
 }
 
 /// Deactivates the bug until the result is dropped.

@@ -24,15 +24,9 @@
 //! | [`mod@run`] | The world and its two engines; startup plans; small worlds |
 //! | [`search`] | Sweeps, exploration, shrinking, model checking, planted bugs, experiments |
 //! | [`report`] | Failure summaries, the timeline page, plots |
-//! | `compat` | The released API, which converts to and from the types above |
 
 pub mod base;
 mod cluster;
-#[deprecated(
-    since = "0.4.0",
-    note = "use the modules `base`, `plan::types`, `run`, `search` and `report`"
-)]
-mod compat;
 mod env;
 mod faults;
 mod invariants;
@@ -41,13 +35,3 @@ pub mod report;
 pub mod run;
 pub mod search;
 mod workloads;
-
-#[allow(deprecated)]
-pub use compat::{
-    Engine, Invariant, Outcome, Plan, Violation, bugs, clock, counters, disk, durable_store,
-    engine, explore, fate, history, in_order, judge, log_model, network, oracle, page, processor,
-    record, replay, run, shrink, startup, sweep, trace, verdict, world,
-};
-#[allow(deprecated)]
-#[cfg(not(target_family = "wasm"))]
-pub use compat::{exhaust, small_worlds};

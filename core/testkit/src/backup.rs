@@ -7,7 +7,6 @@ use quorate_core::store::{
 };
 use quorate_core::types::ClusterId;
 
-pub use crate::compat::backup::*;
 use crate::store::harness::Node;
 
 /// Returns a backup taken with no concurrent changes.

@@ -5,8 +5,6 @@
 
 use std::fmt::Debug;
 
-pub use crate::compat::footprint::*;
-
 /// Asserts that `used` holds no more entries than `new`. Counters and times may differ.
 pub fn assert_no_leaks<T: Debug>(used: &T, new: &T) {
     let items = |machine: &T| format!("{machine:#?}").lines().count();

@@ -18,7 +18,6 @@ pub mod authentication;
 pub mod auto_compaction;
 pub mod backup;
 pub mod bootstrap;
-mod compat;
 mod conflicting_entries;
 pub mod corruption_check;
 #[doc(hidden)]

@@ -10,8 +10,6 @@ use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, Index, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::{self, FileOp, Found, Identity, Layout, ReadDisk, Wal};
 
-pub use crate::compat::single_member::*;
-
 const LAYOUT: Layout = Layout { segment_size: 64 << 20, planted: None };
 
 /// The first voter of a cluster whose other voters, if any, never respond. Disk writes complete

@@ -32,7 +32,6 @@ use rpds::RedBlackTreeMapSync as Map;
 
 use super::digest;
 pub use super::error::Refused;
-pub use crate::compat::model_kv::*;
 use crate::history::{
     ByteString, CompactRequest, CompactResponse, DeleteRangeRequest, DeleteRangeResponse,
     EventKind, KeyRange, KeyValue, Lease, PutRequest, PutResponse, RangeRequest, RangeResponse,
@@ -99,13 +98,6 @@ impl State {
     #[must_use]
     pub fn compact_revision(&self) -> Option<Revision> {
         value_at(&self.compactions, self.revision).copied()
-    }
-
-    /// See [`State::compact_revision`].
-    #[deprecated(note = "renamed to `compact_revision`")]
-    #[must_use]
-    pub fn mark(&self) -> Option<Revision> {
-        self.compact_revision()
     }
 
     /// Executes a request, and returns the new state and the response. A grant without an ID gets

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use quorate_checks::history::{
     ByteString, History, KeyRange, Kind, Malformed, Micros, OpNumber, Problem, Reader, Writer,
 };
+use quorate_checks::lease::Bounds;
 use quorate_checks::linearizable::{Budget, Verdict, guided, wgl};
 use quorate_checks::revision;
 
@@ -310,4 +311,28 @@ fn a_watch_is_canceled_only_on_request_or_with_a_reason() {
     assert_eq!(violation("", r#"{"canceled":{}}"#), Some("cancel"));
     assert_eq!(violation(r#","cancel_reason":"no leader""#, r#"{"canceled":{}}"#), None);
     assert_eq!(violation(r#","compact_revision":0"#, r#"{"canceled":{"asked":26}}"#), None);
+}
+
+/// A stored history, with records of several kinds.
+const HISTORY: &str = r#"{"format":"quorate-history","version":2}
+{"op":1,"client":1,"endpoint":"n1","invoked":10,"returned":20,"request":{"lease_grant":{"ttl":5,"lease":7}},"outcome":{"ok":{"lease_grant":{"revision":1,"lease":7,"ttl":5}}}}
+{"op":2,"client":1,"invoked":30,"returned":40,"request":{"put":{"key":"a","value":"x","lease":7}},"outcome":{"ok":{"put":{"revision":2}}}}
+{"op":3,"client":2,"invoked":50,"returned":60,"request":{"range":{"key":"a"}},"outcome":{"ok":{"range":{"revision":2,"kvs":[{"key":"a","value":"x","create_revision":2,"mod_revision":2,"version":1,"lease":7}],"count":1}}}}
+{"op":4,"client":2,"invoked":70,"request":{"delete_range":{"key":"b"}},"outcome":{"unknown":"timeout"}}
+{"op":5,"client":3,"invoked":80,"returned":90,"request":{"lease_revoke":{"lease":9}},"outcome":{"refused":{"code":"NotFound","message":"etcdserver: requested lease not found"}}}
+{"watch":1,"client":4,"stream":0,"invoked":5,"request":{"key":"a"},"messages":[{"at":8,"revision":1,"watch_id":0,"created":true},{"at":45,"revision":2,"watch_id":0,"events":[{"kind":"put","kv":{"key":"a","value":"x","create_revision":2,"mod_revision":2,"version":1,"lease":7}}]}],"end":"running"}
+{"lease_end":{"lease":7,"at":6000000,"revision":3}}
+{"healthy":{"from":10,"until":7000000}}
+{"revealed":{"revision":2,"events":[{"kind":"put","kv":{"key":"a","value":"x","create_revision":2,"mod_revision":2,"version":1,"lease":7}}]}}
+"#;
+
+#[test]
+fn a_stored_history_is_checked_and_written_as_it_was_read() {
+    let history = History::read(HISTORY.as_bytes()).unwrap();
+    assert_eq!(String::from_utf8(history.write(Vec::new()).unwrap()).unwrap(), HISTORY);
+
+    let report = quorate_checks::examine(&history, Bounds::default()).unwrap();
+    let Verdict::Linearizable(counters) = &report.order else { panic!("{report}") };
+    assert_eq!((counters.operations, counters.unknown), (5, 1));
+    assert_eq!((report.watches.events, report.leases.leases), (1, 1));
 }

@@ -13,7 +13,7 @@ use quorate_core::api::etcdserverpb::{RangeResponse, WatchResponse};
 use quorate_core::api::{Credentials, Failure, Header, Subject};
 use quorate_core::router::{Call, Caller, Request, Response};
 use quorate_core::watch::{CloseReason, StreamId, WatchInput};
-use quorate_sim::plan::types::Settings;
+use quorate_sim::plan::Settings;
 use quorate_sim::run::world::session::{Output, Session};
 use tokio::sync::{Notify, mpsc, oneshot};
 

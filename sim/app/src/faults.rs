@@ -6,7 +6,7 @@ use std::mem::discriminant;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_sim::plan::types::{Direction, FaultKind, InFlight, Target};
+use quorate_sim::plan::{Direction, FaultKind, InFlight, Target};
 use quorate_sim::run::world::session::Session;
 use tokio::sync::Notify;
 

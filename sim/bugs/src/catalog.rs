@@ -8,8 +8,8 @@ use std::path::Path;
 use crate::Result;
 
 /// All bugs and their edits.
+#[derive(Default)]
 pub struct Catalog {
-    /// Those of the core's released `Bug` enum come first, in its order.
     pub bugs: Vec<Bug>,
     pub edits: Vec<Edit>,
 }
@@ -25,6 +25,7 @@ pub struct Bug {
     pub breaks: Vec<String>,
     pub seed: Option<u64>,
     pub needs_locks: bool,
+    pub needs_worlds: bool,
     /// Whether it is a wrong solution to an exercise.
     #[allow(dead_code, reason = "only the build script reads it")]
     pub is_mistake: bool,
@@ -57,21 +58,13 @@ pub struct Edit {
 }
 
 impl Catalog {
-    /// The bugs with these names, without descriptions or edits.
-    pub fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let bugs = names.into_iter().map(|name| Bug { name: name.into(), ..Bug::default() });
-        Self { bugs: bugs.collect(), edits: Vec::new() }
-    }
-
     /// Reads the bugs of the workspace at `root`.
     pub fn read(root: &Path) -> Result<Self> {
         let read = |file: &str| {
             fs::read_to_string(root.join(file)).map_err(|error| format!("{file}: {error}"))
         };
-        // The lines of that enum read `Variant = "name",`.
-        let released = read("core/src/planted.rs")?;
-        let names = released.lines().filter_map(|it| it.split_once(" = \"")?.1.strip_suffix("\","));
-        let (mut catalog, mut files) = (Self::new(names), Vec::new());
+        let mut catalog = Self::default();
+        let mut files = Vec::new();
         for directory in ["sim/bugs", "sim/bugs/exercises"] {
             for entry in fs::read_dir(root.join(directory))? {
                 files.push(format!("{directory}/{}", entry?.file_name().display()));
@@ -131,6 +124,7 @@ impl Catalog {
                     self.bugs[bug].seed = Some(rest.parse().map_err(|_| invalid())?);
                 }
                 ("needs", Some(bug)) if rest == "locks" => self.bugs[bug].needs_locks = true,
+                ("needs", Some(bug)) if rest == "worlds" => self.bugs[bug].needs_worlds = true,
                 ("origin", Some(bug)) => self.bugs[bug].about += &format!(" Origin: {rest}."),
                 ("in", Some(_)) => start_edit(Mode::Switched, Some(rest))?,
                 ("always", _) => start_edit(Mode::Unconditional, rest.strip_prefix("in "))?,

@@ -84,8 +84,8 @@ fn plant(catalog: &Catalog) -> Result<Variant> {
     }
     patch::apply(&catalog.edits, &mut variant.files)?;
 
-    let bugs: Vec<_> = catalog.bugs.iter().map(|bug| (&bug.name, &bug.about)).collect();
-    let bugs = format!("pub const BUGS: &[(&str, &str)] = &{bugs:#?};");
+    let bugs: Vec<_> = catalog.bugs.iter().map(|bug| &bug.name).collect();
+    let bugs = format!("pub const BUGS: &[&str] = &{bugs:#?};");
     let mut switch = format!("pub mod switch {{\n{}{bugs}\n}}\n", include_str!("../switch.rs"));
     for (name, directory) in CRATES {
         let root = variant.file(&format!("{directory}/src/lib.rs"))?;

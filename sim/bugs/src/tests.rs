@@ -17,7 +17,7 @@ impl Other { fn commit() { self.own_term } }
 "##;
 
 fn apply(bugs: &str) -> Result<String> {
-    let mut catalog = Catalog::new(["first", "second"]);
+    let mut catalog = Catalog::default();
     catalog.parse("test.bugs", &format!("bug first\n{bugs}"))?;
     let mut files = Files::from([("core/src/log.rs".into(), SOURCE.into())]);
     patch::apply(&catalog.edits, &mut files)?;
@@ -73,9 +73,12 @@ fn an_edit_that_does_not_apply_is_reported() {
 
 #[test]
 fn every_bug_needs_an_edit_and_a_description() {
-    let mut catalog = Catalog::new(["complete", "absent", "terse"]);
+    let mut catalog = Catalog::default();
     catalog
-        .parse("", "bug complete\nabout Text.\nin core f\n- 1\nbug terse\nin core f\n- 2")
+        .parse(
+            "",
+            "bug complete\nabout Text.\nin core f\n- 1\nbug absent\nbug terse\nin core f\n- 2",
+        )
         .unwrap();
     assert_eq!(
         catalog.check_complete().unwrap_err().to_string(),
@@ -86,6 +89,6 @@ fn every_bug_needs_an_edit_and_a_description() {
 #[test]
 fn a_name_belongs_to_one_bug() {
     let twice = "bug first\nabout One.\nbug first\nabout Two.";
-    let error = Catalog::new([]).parse("test.bugs", twice).unwrap_err();
+    let error = Catalog::default().parse("test.bugs", twice).unwrap_err();
     assert_eq!(error.to_string(), "test.bugs:4: test.bugs already defines a bug first");
 }

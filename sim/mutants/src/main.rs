@@ -143,7 +143,7 @@ fn all_mutants(tree: &Tree, within: &str) -> Result<Vec<Mutant>, FatalError> {
     let is_target = |file: &Path| {
         let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let path = file.to_string_lossy();
-        let is_code = name.ends_with(".rs") && !["tests.rs", "planted.rs"].contains(&name);
+        let is_code = name.ends_with(".rs") && name != "tests.rs";
         is_code && !path.contains("/tests/") && path.contains(within)
     };
     let mut possible = Vec::new();

@@ -6,7 +6,7 @@
 //! Transcripts have no timestamps, so lines are placed one millisecond apart. Comments belong to no
 //! lane.
 
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::report::page::Story;
 use serde_json::Value;
 

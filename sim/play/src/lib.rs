@@ -11,7 +11,6 @@
 //! through WebAssembly memory (`wasm.rs`); tests call it directly.
 #![cfg(feature = "simulator")]
 
-mod compat;
 mod golden;
 mod lessons;
 mod milestones;
@@ -26,8 +25,6 @@ use quorate_sim::search::bugs::has_planted_bugs;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-#[allow(deprecated)]
-pub use compat::{CLUSTER, LESSONS, Lesson};
 use session::Session;
 
 /// A request from the page.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sim::base::counters::{Counter, Counters};
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::Outcome;
 use quorate_sim::run::world::{Look, RaftState};
 
@@ -180,11 +180,6 @@ impl Milestones {
     pub fn end(&mut self, outcome: &Outcome) {
         self.passed = outcome.verdict.is_ok();
         self.counters = outcome.counters.clone();
-    }
-
-    /// Returns whether more than one member has been leader.
-    pub fn has_changed_leader(&self) -> bool {
-        self.leaders.values().collect::<BTreeSet<_>>().len() > 1
     }
 
     /// Returns whether a leader has crashed, and a later term has had a leader.

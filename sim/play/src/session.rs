@@ -7,7 +7,7 @@ use std::fmt;
 
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::report::page::{Recorder, Story, judgement};
 use quorate_sim::run::Outcome;
 use quorate_sim::run::engine::raw::Steps;

@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
 use serde_json::Value;
 

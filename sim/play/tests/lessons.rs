@@ -118,11 +118,29 @@ fn the_first_lesson_has_no_split_vote_whenever_its_leader_crashes() {
 }
 
 #[test]
-#[allow(deprecated)]
-fn the_released_lessons_still_open() {
-    for lesson in quorate_play::LESSONS {
-        let plan = format!("{}{}", quorate_play::CLUSTER, lesson.plan);
-        let request = json!({"open": {"plan": plan, "lesson": lesson.name}});
-        assert_eq!(send(&mut Playground::default(), &request)["error"], Value::Null);
+fn a_saved_link_in_format_2_still_opens() {
+    let cluster = "quorate plan 2; seed 1; members 3; duration 600s; heartbeat 500ms; election 2s; \
+        latency 80ms; jitter 60ms; service 1ms; disk-write 1ms; disk-sync 10ms; segment 65536; \
+        discard 1000; tail 1000; part 100000; store-every 100ms; store-sync 1s; sweep 1000; \
+        sweep-pause 10ms; page 1000; lease-checkpoint 300s; watch-queue 100000; \
+        watch-message 100000; watch-fragment 100000; watch-fetch 1000; watch-cohort 1000; \
+        progress 60s; clients 4; patience 8s; moves 0;";
+    for (lesson, lines) in [
+        ("elections", ""),
+        ("split-votes", "members 4; seed 4; latency 600ms; jitter 100ms; election 2s"),
+        ("log", ""),
+        ("conflicts", ""),
+        ("figure-8", ""),
+        ("reads", ""),
+        ("snapshots", "discard 2; tail 0; arrears 1; store-sync 100ms"),
+        ("membership", "reserve 1; publishes 1"),
+        ("revisions", ""),
+        ("watches", ""),
+        ("leases", ""),
+        ("fencing", "seed 34; members 1; lock-clients 2; unfenced 1; duration 20s"),
+    ] {
+        let plan = format!("{cluster} {lines}").replace("; ", "\n");
+        let request = json!({"open": {"plan": plan, "lesson": lesson}});
+        assert_eq!(send(&mut Playground::default(), &request)["error"], Value::Null, "{lesson}");
     }
 }

@@ -19,10 +19,10 @@ struct Entry {
     breaks: &'static [Invariant],
     seed: Option<u64>,
     needs_locks: bool,
+    needs_worlds: bool,
     is_mistake: bool,
 }
 
-/// The bugs of the core's released enum come first, in its order.
 static CATALOG: &[Entry] = include!(concat!(env!("OUT_DIR"), "/bugs.rs"));
 
 thread_local! {
@@ -33,10 +33,6 @@ impl Bug {
     /// Returns all bugs, except the wrong solutions to the exercises.
     pub fn all() -> impl Iterator<Item = Self> {
         (0..CATALOG.len()).filter(|index| !CATALOG[*index].is_mistake).map(Self)
-    }
-
-    pub(crate) const fn at(index: usize) -> Self {
-        Self(index)
     }
 
     /// Returns the name used in commands and plans.
@@ -63,7 +59,7 @@ impl Bug {
         CATALOG[self.0].seed
     }
 
-    pub(crate) const fn breaks(self) -> &'static [Invariant] {
+    fn breaks(self) -> &'static [Invariant] {
         CATALOG[self.0].breaks
     }
 
@@ -77,10 +73,10 @@ impl Bug {
         CATALOG[self.0].needs_locks
     }
 
-    /// Whether a plan in format 2 can name the bug.
-    #[must_use]
-    pub fn is_in_format2(self) -> bool {
-        self.0 < quorate_core::planted::Bug::ALL.len()
+    /// Whether seeds keep their small worlds and lock clients. Without them, the cluster's own
+    /// checks must find the bug. A mistake runs with everything, as a student's solution does.
+    pub(crate) fn needs_worlds(self) -> bool {
+        CATALOG[self.0].needs_worlds || CATALOG[self.0].is_mistake
     }
 
     /// Makes `bug` the only active one on this thread, in a build that contains the bugs.

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::Engine;
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::search::sweep::Sweep;

@@ -76,7 +76,7 @@ pub fn explore(args: &ExploreArgs) -> CliResult {
         return compare(args, count, seed, threads);
     }
     args.generator.adapt_to(args.format);
-    let mut search = Search::with_generator(seed, args.bug, args.generator.value());
+    let mut search = Search::new(seed, args.bug, args.generator.value());
     let bar = runs_bar("{spinner} {elapsed} {pos} runs");
     let (start, time) = (Instant::now(), Duration::from_secs(60 * args.minutes));
     let found =

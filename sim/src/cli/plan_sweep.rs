@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use indicatif::ProgressBar;
 use quorate_sim::plan::text::{Format, Parsed};
-use quorate_sim::plan::types::{Ignored, Plan};
+use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::report::skipped::WarningCounts;
 use quorate_sim::report::summary::Replay;
 use quorate_sim::search::origin::Origin;

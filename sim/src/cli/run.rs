@@ -7,7 +7,7 @@ use clap::Args;
 use quorate_sim::base::bug::{Bug, bug_variable};
 use quorate_sim::base::trace::Reader;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::{Ignored, Plan};
+use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::report::page::Recorder;
 use quorate_sim::report::skipped::warnings;
 use quorate_sim::report::summary::{Replay, Summary};

@@ -8,8 +8,8 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::base::bug::{Bug, bug_variable};
+use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::Plan;
 use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::run::small_worlds::WorldFailure;
@@ -58,7 +58,7 @@ pub fn shrink_one(args: &ShrinkArgs) -> CliResult {
     let bug = args.bug.or_else(|| plan.expect.broken.map(|broken| broken.bug));
     check_build(Engine::Raw, bug)?;
     let budget = Budget { runs: args.runs, time: Duration::from_secs(args.seconds) };
-    let format = output_format(&plan, bug, args.format, default)?;
+    let format = output_format(&plan, args.format, default)?;
     Job { plan, origin: args.source.origin(), bug, format, budget, out: args.out.clone() }.run()?;
     Ok(true)
 }
@@ -76,24 +76,19 @@ pub fn shrink_plan(
     requested: Option<Format>,
     preferred: Format,
 ) -> Result<(), CliError> {
-    let format = output_format(&plan, bug, requested, plan.format(preferred))?;
+    let format = output_format(&plan, requested, plan.format(preferred))?;
     Job { plan, origin, bug, format, budget: Budget::default(), out: None }.run()
 }
 
 fn output_format(
     plan: &Plan,
-    bug: Option<Bug>,
     requested: Option<Format>,
     default: Format,
 ) -> Result<Format, CliError> {
-    // The result names its bug.
-    let new_bug = bug.filter(|bug| !bug.is_in_format2());
-    match (requested, new_bug) {
-        (Some(Format::V2), Some(bug)) => Err(CliError(format!("format 2 has no bug {bug}"))),
-        (Some(Format::V2), None) => Ok(plan.to_text(Format::V2).map(|_| Format::V2)?),
-        (Some(format), _) => Ok(format),
-        (None, Some(_)) => Ok(Format::V3),
-        (None, None) => Ok(default),
+    match requested {
+        Some(Format::V2) => Ok(plan.to_text(Format::V2).map(|_| Format::V2)?),
+        Some(format) => Ok(format),
+        None => Ok(default),
     }
 }
 

@@ -8,7 +8,7 @@ use clap::Args;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::plan::generator::Generator;
 use quorate_sim::plan::text::{Format, Parsed};
-use quorate_sim::plan::types::{Ignored, Plan};
+use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::search::origin::Origin;
 
 use crate::{CliError, CliResult, file_error, show};

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use clap::Args;
 use quorate_sim::base::cpu_time::cpu_time;
 use quorate_sim::base::time::SECOND;
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
 
 use crate::{CliError, CliResult, check_build};

@@ -25,7 +25,7 @@ use super::{
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::State;
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// Applies the entries up to the snapshot, installs the snapshot, and applies the rest.
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {

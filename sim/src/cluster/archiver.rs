@@ -23,7 +23,7 @@ use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::Micros;
 use crate::env::bucket::{Bucket, Course, MAX_LATENESS, TIMEOUT, generation_of, wall_clock};
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 /// The bucket, and the requests that are on their way to it or back.
 #[derive(Debug, Default)]

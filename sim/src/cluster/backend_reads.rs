@@ -23,7 +23,7 @@ use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::env::archive::ReadError;
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 const RESTART_DELAY: Micros = 100 * MILLI;
 /// Errors stop this long before the other faults, because a member may exit some steps later.

@@ -6,7 +6,7 @@ use std::task::{Poll, ready};
 use bytes::Bytes;
 use quorate_core::store::{LazyMessage, PIECE_BYTES, Store, Values, ValuesRemoved};
 
-use crate::plan::types::{Limit, Settings};
+use crate::plan::{Limit, Settings};
 
 /// The size of a piece in plans whose other limits are tiny too.
 const TINY_PIECE_BYTES: usize = 400;

@@ -47,7 +47,7 @@ use crate::cluster::log_model::LogModel;
 use crate::cluster::raft_model::State;
 use crate::env::archive::History;
 use crate::env::clock::Ticker;
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// Short enough that some tokens expire during a run.
 const TOKEN_TTL: Ticks = Ticks::from_millis(1500);

@@ -28,7 +28,7 @@ use crate::base::time::Micros;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::Turn;
 use crate::env::network::{MessageId, Outgoing, encoded};
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// The sender, term and send time of a message from a leader.
 pub type Arrival = (usize, Term, Micros);

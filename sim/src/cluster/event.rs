@@ -8,7 +8,7 @@ use super::admission::{JoinRequest, JoinResponse};
 use super::corruption_check::SentHashRequest;
 use crate::env::network::MessageId;
 use crate::env::network::connections::End;
-use crate::plan::types::{Actor, Stream};
+use crate::plan::{Actor, Stream};
 
 /// A scheduled simulation event.
 #[derive(Clone, PartialEq, Eq, Debug)]

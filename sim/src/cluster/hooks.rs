@@ -10,7 +10,7 @@ use quorate_core::watch::{CloseReason, StreamId};
 use super::Cluster;
 use super::checker::{Checker, ClientCall};
 use super::router::CallOrigin;
-use crate::plan::types::Moment;
+use crate::plan::Moment;
 
 /// The result of a call at a member.
 pub type CallResult = Result<Response, Failure>;

@@ -39,7 +39,7 @@ use crate::base::time::Micros;
 use crate::env::archive::History;
 use crate::env::clock::{SkewClock, Ticker};
 use crate::env::data_directory::DataDirectory;
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 /// The keep-alive streams of a member, by number.
 #[derive(Debug, Default)]

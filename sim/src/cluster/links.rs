@@ -19,7 +19,7 @@ use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::env::network::connections::{End, EndOwner, Signal};
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 /// The failure of a dial to a port on which no process listens, or that a firewall rejects.
 const REFUSED: &str = "connection refused";

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::base::counters::Counter;
 use crate::base::time::{Micros, SECOND};
-use crate::plan::types::{Moment, Settings};
+use crate::plan::{Moment, Settings};
 
 /// The loads of one process, numbered in the order of their arrival.
 #[derive(Debug)]

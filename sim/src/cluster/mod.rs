@@ -99,7 +99,7 @@ use crate::base::trace::{Reader, Trace};
 use crate::base::violation::Violation;
 use crate::env::network::Network;
 use crate::env::network::streams::Streams;
-use crate::plan::types::{Actor, FaultKind, Plan};
+use crate::plan::{Actor, FaultKind, Plan};
 
 /// The id of the cluster in every run.
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -144,7 +144,7 @@ impl Cluster {
                 || plan.faults.iter().any(|it| matches!(it.what, FaultKind::Members(..))),
             now: 0,
             hosts: (0..machines).map(|host| Host::new(host >= members)).collect(),
-            network: Network::with_settings(&plan.settings, &plan.latencies),
+            network: Network::new(&plan.settings, &plan.latencies),
             member_times: vec![MemberTime::default(); machines],
             releases: Releases::default(),
             levels: vec![ProcessLevels::default(); machines],

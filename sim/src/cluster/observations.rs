@@ -8,7 +8,7 @@ use quorate_core::types::Ticks;
 
 use super::{Cluster, streams};
 use crate::base::ids::id;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 #[derive(Debug, Default)]
 pub struct Observing {

@@ -14,7 +14,7 @@ use super::{Cluster, Name, process, timeline, wal_writer};
 use crate::base::counters::Counter;
 use crate::base::time::Micros;
 use crate::env::disk::{Disk, OpenFile};
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// The time to fill a file, as a multiple of the write latency.
 const FILL_LATENCY_FACTOR: Micros = 20;

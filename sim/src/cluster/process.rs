@@ -9,7 +9,7 @@ use super::host::Stage;
 use super::symptoms::Symptom;
 use super::{Cluster, Name, consensus, links};
 use crate::base::counters::Counter;
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 // Keys of random decisions. They are hashed, so recorded seeds depend on their spelling.
 const SNAPSHOT_WRITE_KEY: &str = "interrupt shelf";

@@ -14,7 +14,7 @@ use quorate_core::wal::Write;
 use super::checker::Check;
 use super::log_model::LogModel;
 use crate::base::violation::Violation;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// Records what members write, send and apply, and checks Raft's safety properties as it does.
 pub trait RaftModel: Send {

@@ -17,7 +17,7 @@ use super::hooks::Hooks;
 use super::{Cluster, Name, router, slow_readers, stream_queues};
 use crate::base::counters::Counter;
 use crate::base::time::{Micros, TICK};
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// The server's default.
 const CAPACITY: usize = 256 << 20;

@@ -26,7 +26,7 @@ use crate::base::counters::Counter;
 use crate::base::spec;
 use crate::base::time::{Micros, TICK};
 use crate::base::violation::{Invariant, Violation};
-use crate::plan::types::{Actor, Stream};
+use crate::plan::{Actor, Stream};
 
 /// The percentage of processes that get a small request queue.
 const SMALL_QUEUE_PERCENT: u64 = 5;

@@ -30,7 +30,7 @@ use crate::base::ids::id;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::State;
 use crate::env::archive::ReadError;
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// The snapshotter of one process.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::{Cluster, Name, cache, disk_space, router};
 use crate::base::counters::Counter;
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// Whether compacted records remain, in the keyspace or retained for readers.
 pub(crate) fn has_compacted_history(store: &Store) -> bool {

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 /// What shows that a fault has taken effect on a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,7 +10,7 @@ use quorate_core::store::{Store, V2Limits};
 use super::Cluster;
 use super::router::CallOrigin;
 use crate::base::time::MILLI;
-use crate::plan::types::{Fault, FaultKind};
+use crate::plan::{Fault, FaultKind};
 
 /// The state of v2 key expiry in one process.
 #[derive(Clone, Copy, Debug, Default)]

@@ -15,7 +15,7 @@ use super::timeline::Phase;
 use super::{Cluster, backend_reads, cache, watch_hub};
 use crate::base::time::Micros;
 use crate::env::archive::{History, ReadError};
-use crate::plan::types::{Actor, Limit};
+use crate::plan::{Actor, Limit};
 
 const UNLIMITED: u64 = u32::MAX as u64;
 

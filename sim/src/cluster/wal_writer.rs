@@ -16,7 +16,7 @@ use crate::base::fate::{Fate, fold};
 use crate::base::time::Micros;
 use crate::base::violation::{Invariant, Violation};
 use crate::env::disk::Disk;
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// The number of fsyncs per million that are slow.
 const SLOW_SYNC_PPM: u32 = 20_000;

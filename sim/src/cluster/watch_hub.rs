@@ -21,7 +21,7 @@ use crate::base::ids::id;
 use crate::base::time::{Micros, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::env::archive::ReadError;
-use crate::plan::types::{Actor, Moment};
+use crate::plan::{Actor, Moment};
 
 /// More than a client of a plan ever has in progress.
 const UNREAD_REQUESTS: usize = 1000;

@@ -57,12 +57,6 @@ impl SkewClock {
         self.jump(time, 0);
         self.ppm = ppm;
     }
-
-    /// Whether the clock has no drift.
-    #[must_use]
-    pub fn is_true(&self) -> bool {
-        self.ppm == 0
-    }
 }
 
 /// Counts the whole ticks that a clock has moved, as a driver does.

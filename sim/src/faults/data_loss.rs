@@ -14,7 +14,7 @@ use crate::cluster::host::Host;
 use crate::cluster::{Cluster, Name, admission, process};
 use crate::env::data_directory::DataDirectory;
 use crate::env::disk::Disk;
-use crate::plan::types::Files;
+use crate::plan::Files;
 
 /// The file in which a repaired WAL records what it had acknowledged.
 const PROMISED_FILE: &str = "promised.wal";

@@ -7,7 +7,7 @@ use super::{Active, reconfiguration};
 use crate::base::counters::Counter;
 use crate::cluster::Cluster;
 use crate::cluster::symptoms::Symptom;
-use crate::plan::types::{Actor, FaultKind, Files, InFlight, MemberOp};
+use crate::plan::{Actor, FaultKind, Files, InFlight, MemberOp};
 
 /// Why a fault had no effect.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

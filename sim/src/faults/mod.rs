@@ -22,7 +22,7 @@ use crate::cluster::{
     Cluster, Name, consensus, feature_levels, lifecycle, links, process, wal_writer,
 };
 use crate::plan::text::format2;
-use crate::plan::types::{Fault, FaultKind, InFlight, Moment, Plan, Role, Target, Trigger, Who};
+use crate::plan::{Fault, FaultKind, InFlight, Moment, Plan, Role, Target, Trigger, Who};
 
 impl Injector for Faults {
     fn on_moment(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, member: usize, what: Moment) {

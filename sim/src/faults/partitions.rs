@@ -2,7 +2,7 @@
 
 use crate::base::counters::Counter;
 use crate::cluster::Cluster;
-use crate::plan::types::{Direction, FaultKind, InFlight, Role};
+use crate::plan::{Direction, FaultKind, InFlight, Role};
 
 /// Returns the links that a fault partitions. `it` is the member that triggered the fault.
 pub fn links(

@@ -12,7 +12,7 @@ use crate::cluster::event::Event;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
 use crate::env::data_directory::DataDirectory;
-use crate::plan::types::MemberOp;
+use crate::plan::MemberOp;
 use crate::workloads::operator;
 
 /// Sends a membership change to the leader, or to any running member if there is none.

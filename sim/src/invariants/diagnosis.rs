@@ -23,8 +23,8 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name, observations};
+use crate::plan::Actor;
 use crate::plan::lasting_fault::LastingFault;
-use crate::plan::types::Actor;
 
 const ELECTION_TIMEOUTS: u64 = 10;
 const HANG_TIMEOUT: Micros = 10 * SECOND;

@@ -28,7 +28,7 @@ use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// The number of times that the same request may be sent without waiting.
 const REPEATS: u64 = 4;

@@ -24,7 +24,7 @@ use crate::cluster::raft_model::Turn;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
-use crate::plan::types::{FaultKind, Trigger};
+use crate::plan::{FaultKind, Trigger};
 
 const ELECTION_TIMEOUTS: u64 = 10;
 /// How long a leader's fsyncs may be slow.

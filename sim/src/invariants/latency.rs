@@ -13,7 +13,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::Check;
 use crate::cluster::host::{Process, Stage};
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 
 /// The minimum number of calls for a meaningful median.
 const MIN_SAMPLES: usize = 12;

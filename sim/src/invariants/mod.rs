@@ -140,7 +140,7 @@ mod tests {
     use crate::cluster::Cluster;
     use crate::cluster::checker::{Check, ClientCall};
     use crate::cluster::reply::Reply;
-    use crate::plan::types::Plan;
+    use crate::plan::Plan;
 
     /// No two replies leave at the same time.
     #[derive(Default)]

@@ -16,7 +16,7 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, observations};
-use crate::plan::types::{Actor, Trigger};
+use crate::plan::{Actor, Trigger};
 
 /// In election timeouts: how long a cause can appear in a diagnosis, and how long a follower must
 /// have lacked a committed entry. The diagnosis claims four, including the acknowledgment's delay.

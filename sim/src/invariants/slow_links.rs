@@ -23,7 +23,7 @@ use crate::cluster::raft_model::Turn;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name, links};
-use crate::plan::types::Target;
+use crate::plan::Target;
 
 /// A renewal takes up to three round trips: to the leader, a round in progress, and its own.
 const RENEWAL_TIMEOUTS: u64 = 3;

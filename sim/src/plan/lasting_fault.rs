@@ -3,7 +3,7 @@
 use quorate_core::diagnosis::Kind;
 
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{Actor, Fault, FaultKind, Plan, Settings, Target, Trigger};
+use crate::plan::{Actor, Fault, FaultKind, Plan, Settings, Target, Trigger};
 
 #[derive(Debug)]
 pub struct LastingFault {

@@ -11,14 +11,11 @@
 //! A plan is generated from a seed, written by hand, or shrunk from a larger one. Faults and
 //! operations keep their numbers when others are removed, and random decisions refer to those
 //! numbers (`base/fate.rs`). So a shorter plan is the same run with something left out.
-//!
-//! The types are in [`types`]. Those directly in this module are the deprecated ones of format 2.
 
 pub mod generator;
 pub(crate) mod lasting_fault;
 pub mod text;
-pub mod types;
+mod types;
 pub(crate) mod validation;
 
-#[allow(deprecated)]
-pub use crate::compat::plan::*;
+pub use self::types::*;

@@ -13,8 +13,8 @@ mod links;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::types::domain::MAX_TIME;
-use super::types::{
+use super::domain::MAX_TIME;
+use super::{
     Actor, Fault, FaultKind, Op, Plan, Put, Request, Role, Setting, Settings, Target, Trigger, Txn,
     TxnOp, Who,
 };

@@ -4,7 +4,7 @@
 
 use quorate_timeline::numbers;
 
-use crate::plan::types::{Plan, Request};
+use crate::plan::{Plan, Request};
 use crate::workloads::client_count_of;
 use crate::workloads::clients::driver::SESSIONS_PER_CLIENT;
 use crate::workloads::clients::watcher::WATCHES_PER_OP;

@@ -9,8 +9,8 @@ use super::names::with_names;
 use crate::base::time::Micros;
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
+use crate::plan::Plan;
 use crate::plan::text::Format;
-use crate::plan::types::Plan;
 use crate::run::Outcome;
 
 /// Keys and values are truncated to this many characters.
@@ -42,16 +42,6 @@ impl Recorder {
     /// Renders the recorded run as HTML. `origin` describes how to reproduce it.
     #[must_use]
     pub fn page(&self, plan: &Plan, origin: &str, outcome: &Outcome) -> String {
-        self.page_with_text(plan, &plan.text(Format::V3), origin, outcome)
-    }
-
-    pub(crate) fn page_with_text(
-        &self,
-        plan: &Plan,
-        text: &str,
-        origin: &str,
-        outcome: &Outcome,
-    ) -> String {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Story(mut story) = Story::new(plan);
         let verdict = outcome.verdict.as_ref();
@@ -65,7 +55,7 @@ impl Recorder {
         }
         let about = json!({
             "origin": origin,
-            "plan": text,
+            "plan": plan.text(Format::V3),
             "members": plan.settings.machines(),
             "clients": plan.settings.clients,
             "end": outcome.simulated,

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-#[allow(deprecated)]
-pub use crate::compat::skipped::skipped_lines;
 use crate::faults::effects::NoEffect;
-use crate::plan::types::{Fault, Plan, Request};
+use crate::plan::{Fault, Plan, Request};
 use crate::run::Outcome;
 
 /// Describes the lines of a plan that had no effect in a run that passed.

@@ -15,7 +15,7 @@ use super::page::Recorder;
 use crate::base::bug::{Bug, bug_variable};
 use crate::base::time::SECOND;
 use crate::base::violation::{Invariant, Violation};
-use crate::plan::types::{Plan, Settings};
+use crate::plan::{Plan, Settings};
 use crate::run::small_worlds::{SmallWorld, WorldFailure};
 use crate::run::startup::StartupPlan;
 use crate::run::{Engine, Outcome, simulate_cluster};

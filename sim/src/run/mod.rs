@@ -18,9 +18,7 @@ use crate::base::panics;
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::watchdog;
-#[allow(deprecated)]
-pub use crate::compat::{run, run_cluster};
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 #[cfg(not(target_family = "wasm"))]
 use crate::run::small_worlds::try_small_worlds;
 use crate::run::world::World;
@@ -92,12 +90,12 @@ pub fn simulate(
     outcome
 }
 
-/// Whether a run includes the model worlds. The released bugs must be found without them, and
+/// Whether a run includes the model worlds. Most planted bugs must be found without them, and
 /// they cannot ignore a check.
 pub(crate) fn has_small_worlds(plan: &Plan, planted: Option<Bug>) -> bool {
     plan.settings.small_worlds
         && plan.settings.ignore.is_empty()
-        && !planted.is_some_and(Bug::is_in_format2)
+        && planted.is_none_or(Bug::needs_worlds)
 }
 
 /// Like [`simulate`], but without the model worlds and the startup plan.

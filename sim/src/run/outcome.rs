@@ -11,7 +11,7 @@ use crate::base::violation::Violation;
 use crate::cluster::fields::Fields;
 use crate::faults::effects::NoEffect;
 use crate::invariants::history;
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 use crate::run::world::LogHistory;
 
 impl Outcome {

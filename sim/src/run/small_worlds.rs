@@ -17,7 +17,7 @@ use crate::base::bug::{Bug, bug_variable};
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::{panics, watchdog};
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 use crate::run::has_small_worlds;
 use crate::run::startup::StartupPlan;
 

@@ -17,8 +17,8 @@ use std::path::Path;
 use self::explore::{FOLDER, Finding};
 use crate::base::bug::Bug;
 use crate::base::watchdog::{Guard, watch};
+use crate::plan::Plan;
 use crate::plan::text::Format;
-use crate::plan::types::Plan;
 
 /// Watches the run of a plan that no seed generates. If it hangs, the plan is saved to a file.
 fn watch_plan(plan: &Plan, planted: Option<Bug>) -> Guard {

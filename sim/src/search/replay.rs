@@ -13,7 +13,7 @@ use std::{fmt, fs, io};
 use crate::base::bug::Bug;
 use crate::base::counters::{Counter, Counters};
 use crate::base::violation::Violation;
-use crate::plan::types::{Broken, Expect, Plan};
+use crate::plan::{Broken, Expect, Plan};
 use crate::run::Outcome;
 use crate::run::{Engine, simulate};
 

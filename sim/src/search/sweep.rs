@@ -21,7 +21,7 @@ use crate::base::time::Micros;
 use crate::base::violation::Violation;
 use crate::base::watchdog;
 use crate::plan::generator::Generator;
-use crate::plan::types::{Ignored, Plan};
+use crate::plan::{Ignored, Plan};
 use crate::run::world::Fields;
 use crate::run::{Engine, Outcome, simulate};
 
@@ -221,5 +221,21 @@ impl Tally {
         self.simulated += other.simulated;
         self.fields.merge(&other.fields);
         self.hash = self.hash.wrapping_add(other.hash);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::violation::Invariant;
+
+    #[test]
+    fn a_sweep_offers_to_shrink_only_cluster_failures() {
+        for (invariant, offered) in [(Invariant::Liveness, true), (Invariant::SmallWorlds, false)] {
+            let violation = Violation::new(invariant, String::new());
+            let report = Sweep::new(7..8, Engine::Raw).failure(7, violation).to_string();
+            assert!(report.contains("replay: make sim SEED=7"), "{report}");
+            assert_eq!(report.contains("make shrink"), offered, "{report}");
+        }
     }
 }

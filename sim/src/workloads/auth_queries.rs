@@ -8,7 +8,7 @@ use quorate_core::router::{Call, Caller, Request};
 use crate::base::fate::Fate;
 use crate::cluster::Cluster;
 use crate::cluster::router::CallOrigin;
-use crate::plan::types;
+use crate::plan;
 
 /// On average, one in this many client calls is accompanied by a query.
 const QUERY_ONE_IN: u64 = 8;
@@ -38,7 +38,7 @@ pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
 
 /// Picks the requesting user and the request.
 fn draw(rng: Fate) -> (String, Request) {
-    let name = |what: &str| types::Name::Number(rng.named(what).below(NAMES) as u8);
+    let name = |what: &str| plan::Name::Number(rng.named(what).below(NAMES) as u8);
     let user = name("user").user();
     let requester = if rng.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
     let role = if rng.named("root").below(8) == 0 { ROOT.to_owned() } else { name("role").role() };

@@ -32,7 +32,7 @@ use crate::cluster::hooks::{CallResult, Callers};
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::Phase;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// All workloads of a run.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::replay::{Bad, replay, stored};
 

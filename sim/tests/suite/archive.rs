@@ -1,6 +1,6 @@
 //! Continuous backup to a destination that loses objects.
 
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
 
 fn assert_passes(seed: u64) {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::report::page::Recorder;
 use quorate_sim::run::engine::NO_MADSIM;
 use quorate_sim::run::{Engine, simulate};

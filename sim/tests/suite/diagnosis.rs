@@ -2,7 +2,7 @@
 
 use quorate_sim::base::counters::Counter;
 use quorate_sim::base::violation::Invariant;
-use quorate_sim::plan::types::{Actor, FaultKind, Plan};
+use quorate_sim::plan::{Actor, FaultKind, Plan};
 use quorate_sim::run::{Engine, simulate};
 
 /// A member receives nothing, but one peer still receives from it.

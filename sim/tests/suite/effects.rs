@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::report::skipped::warnings;
 use quorate_sim::run::{Engine, simulate};
 

@@ -1,7 +1,7 @@
 //! Generated plans also pass with election settings that the server does not use.
 
 use quorate_sim::plan::text::{Format, Parsed};
-use quorate_sim::plan::types::{AvailabilityCheck, Plan};
+use quorate_sim::plan::{AvailabilityCheck, Plan};
 use quorate_sim::run::{Engine, simulate, simulate_cluster};
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
 
 const SETTINGS: &str = "duration 8s; heartbeat 100ms; election 1s; latency 500us; jitter 1ms; \

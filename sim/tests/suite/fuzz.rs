@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use quorate_reached::fuzz::Fuzz;
+use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::Plan;
 use quorate_sim::run::startup::StartupPlan;
 use quorate_sim::search::experiment::Experiment;
 

@@ -1,7 +1,7 @@
 //! `--ignore` on correct code. `manual.rs` tests it with planted bugs.
 
+use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::Plan;
 
 use crate::summaries::{file, simulator};
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const LAYERS: [&str; 12] = [
+const LAYERS: [&str; 11] = [
     "base",
     "plan",
     "env",
@@ -15,7 +15,6 @@ const LAYERS: [&str; 12] = [
     "search",
     "report",
     "cli",
-    "compat",
 ];
 
 pub fn files(path: PathBuf) -> Vec<PathBuf> {
@@ -38,8 +37,7 @@ fn no_module_uses_one_below_it() {
         let layer = LAYERS.iter().position(|layer| *layer == top).expect(top);
         let source = fs::read_to_string(file).unwrap();
         let code = source.lines().filter_map(|line| line.split("//").next());
-        // Released items are re-exported at their old paths.
-        for line in code.filter(|line| !line.starts_with("pub use crate::compat")) {
+        for line in code {
             for path in line.split("crate::").skip(1) {
                 let used = path.split(|it: char| !it.is_alphanumeric()).next().unwrap();
                 assert!(used == "switch" || LAYERS[..=layer].contains(&used), "{file:?}: {line}");

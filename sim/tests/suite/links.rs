@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::shrink::{Budget, shrink_while};
 
@@ -56,14 +56,11 @@ fn invalid_lines_name_their_cause() {
 }
 
 #[test]
-#[allow(deprecated)]
-fn released_formats_and_types_reject_what_they_cannot_express() {
+fn format_2_rejects_what_it_cannot_express() {
     let old: Plan = "quorate plan 2".parse().unwrap();
-    assert!(quorate_sim::Plan::try_from(old.clone()).is_ok());
     for line in ["link-latency 5ms 1>2", "fault at 1s for 1s cut drops 1>leader", "pre-vote off"] {
         let new: Plan = format!("{old}{line}").parse().unwrap();
         assert!(new.to_text(Format::V2).is_err(), "{line}");
-        assert!(quorate_sim::Plan::try_from(new).is_err(), "{line}");
     }
 }
 

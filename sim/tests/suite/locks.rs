@@ -3,7 +3,7 @@
 
 use quorate_sim::base::counters::{Counter, Counters};
 use quorate_sim::base::violation::Invariant;
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
 
 const PLAN: &str = include_str!("../../../traces/seen/a_lock_without_fencing.plan");

@@ -28,7 +28,6 @@
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
 mod archive;
-mod compat;
 mod determinism;
 mod diagnosis;
 mod disks;

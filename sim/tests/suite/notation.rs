@@ -1,7 +1,7 @@
 //! Percentages, fractional durations, and followers as targets.
 
+use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::Plan;
 use quorate_sim::report::page::Recorder;
 use quorate_sim::run::{Engine, simulate};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use quorate_sim::base::violation::{Invariant, Violation};
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::report::page::Recorder;
 use quorate_sim::run::{Engine, Outcome, simulate};
 use serde_json::Value;

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::Plan;
+use quorate_sim::plan::Trigger;
 use quorate_sim::plan::text::{Format, Parsed};
-use quorate_sim::plan::types::Plan;
-use quorate_sim::plan::types::Trigger;
 use quorate_sim::run::{Engine, simulate};
 
 fn parse(format: u32, lines: &str) -> Result<Parsed, String> {

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 
 use quorate_sim::base::counters::{Counter, Counters};
 use quorate_sim::base::fate::Fate;
-use quorate_sim::plan::types::{Limit, Plan};
+use quorate_sim::plan::{Limit, Plan};
 use quorate_sim::run::{Engine, simulate};
 
 /// One member without a cache, whose client overwrites, reads and compacts three keys.

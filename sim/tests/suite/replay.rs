@@ -5,7 +5,7 @@ use std::sync::mpsc;
 
 use quorate_sim::base::trace::Reader;
 use quorate_sim::base::violation::{Invariant, Violation};
-use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 use quorate_sim::run::{Engine, simulate};
 use quorate_testkit::narration::NEW_RUN;

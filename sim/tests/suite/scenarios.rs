@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sim::base::counters::Counter;
-use quorate_sim::plan::types::{FaultKind, Plan};
+use quorate_sim::plan::{FaultKind, Plan};
 use quorate_sim::run::{Engine, simulate};
 
 type PlanFilter = fn(&Plan) -> bool;

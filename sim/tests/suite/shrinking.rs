@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
-use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, Outcome, simulate};
 use quorate_sim::search::replay::replay;
 use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink, shrink_while};

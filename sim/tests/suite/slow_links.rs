@@ -2,7 +2,7 @@
 
 use quorate_sim::base::counters::Counter;
 use quorate_sim::base::violation::Invariant;
-use quorate_sim::plan::types::{Plan, Settings};
+use quorate_sim::plan::{Plan, Settings};
 use quorate_sim::run::{Engine, simulate};
 
 fn slow_plans() -> impl Iterator<Item = Plan> {

@@ -15,7 +15,6 @@ use quorate_core::api::{Failure, Refusal, Response as Applied};
 use quorate_core::lock::{LockTask, Next, QueuePosition, Request, Response};
 use quorate_core::router;
 
-pub use crate::compat::lock_harness::*;
 use crate::narration::brief;
 use crate::store::harness::{Node, outcome, span};
 

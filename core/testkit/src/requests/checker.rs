@@ -26,7 +26,6 @@ use quorate_core::types::{
     Index, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term, Ticks,
 };
 
-pub use crate::compat::requests_checker::*;
 use crate::narration::brief;
 use crate::requests::LEASES;
 

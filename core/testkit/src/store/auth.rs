@@ -10,7 +10,6 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, Caller};
 
-pub use crate::compat::store_auth::*;
 use crate::store::harness::Node;
 
 pub fn change(change: Change) -> Action {

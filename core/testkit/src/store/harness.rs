@@ -22,7 +22,6 @@ use quorate_core::store::{
 };
 use quorate_core::types::{Index, NodeId, RequestId, Term};
 
-pub use crate::compat::store_harness::*;
 use crate::narration::brief;
 
 /// The rows of the backend.

@@ -7,7 +7,6 @@ use quorate_core::api::{Response, V2Answer};
 use quorate_core::random::Random;
 use quorate_core::store::v2_path;
 
-pub use crate::compat::store_v2::*;
 use crate::store::harness::{Node, load};
 
 pub fn apply_change(node: &mut Node, path: &str, change: Change) -> V2Answer {

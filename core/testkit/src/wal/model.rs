@@ -10,7 +10,6 @@ use quorate_core::wal::{
     Damage, FileOp, Found, Identity, Layout, Receipt, Recovered, Wal, Write, recover,
 };
 
-pub use crate::compat::wal_model::*;
 use crate::narration::with_reader;
 use crate::wal::disk::Disk;
 

@@ -14,7 +14,6 @@ use quorate_core::api::mvccpb::event::EventType;
 use quorate_core::store::{Kind, Written};
 use quorate_core::watch::Message;
 
-pub use crate::compat::watch_checker::*;
 use crate::watch::harness::SETTINGS;
 use crate::watch::ledger::Ledger;
 

@@ -35,8 +35,6 @@ pub struct Holders {
     recent: BTreeMap<usize, VecDeque<LeaseId>>,
     /// The lease that is left to expire, and the number of each holder's fault.
     expiring: Option<(LeaseId, BTreeMap<usize, u32>)>,
-    /// The shortest TTL of any lease with keys.
-    shortest_ttl: Option<Duration>,
     /// The longest TTL of any lease that was granted.
     longest_ttl: Duration,
 }
@@ -121,10 +119,6 @@ pub async fn on_renewal(call: &Call, lease: LeaseId) {
     injector.until(cut_off, false).await;
 }
 
-pub fn shortest_ttl(sim: &Sim) -> Option<Duration> {
-    lock(&sim.0.aim.get()?.holders).shortest_ttl
-}
-
 fn ttl_if_used(sim: &Sim, lease: LeaseId) -> Option<Duration> {
     let ttl = sim.0.cluster.with(|session| session.ttl_of_used_lease(lease))??;
     Some(Duration::from_secs(ttl.0.unsigned_abs()))
@@ -139,10 +133,9 @@ struct Expiry {
 
 impl Expiry {
     fn offer(Call { sim, client, .. }: &Call) -> Option<Self> {
-        let mut holders = lock(&sim.0.aim.get()?.holders);
+        let holders = lock(&sim.0.aim.get()?.holders);
         let mut recent = holders.recent.get(&client.0)?.iter();
         let (lease, ttl) = recent.find_map(|lease| Some((*lease, ttl_if_used(sim, *lease)?)))?;
-        holders.shortest_ttl = holders.shortest_ttl.into_iter().chain([ttl]).min();
         let fault = Active::offer(sim, Kind::LeaseExpiry, ttl)?;
         Some(Self { fault, client: *client, lease, ttl })
     }

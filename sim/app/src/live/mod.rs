@@ -3,7 +3,6 @@
 //! This is the interface to `quorate-chaos`, and not a stable API. All tasks share one thread. Each
 //! connection is a client, and a fault of client 0 applies to all of them.
 
-mod compat;
 mod faults;
 mod findings;
 mod lateness;
@@ -39,8 +38,6 @@ use crate::runner::{STACK_BYTES, STARTUP_LIMIT};
 use crate::runtime::{Node, sleep};
 use crate::sim::Options;
 
-#[allow(deprecated, reason = "this is its released path")]
-pub use self::compat::Report;
 pub use self::verdict::Verdict;
 pub use crate::cluster::MEMBERS;
 

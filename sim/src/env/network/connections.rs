@@ -21,7 +21,7 @@ use quorate_core::link::{Beat, ConnectionId};
 use super::latencies::Latencies;
 use crate::base::fate::Fate;
 use crate::base::time::Micros;
-use crate::plan::types::{LinkLatency, Settings};
+use crate::plan::{LinkLatency, Settings};
 
 /// One of the two ends of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,7 +98,7 @@ pub struct Connections {
 impl Connections {
     /// Creates an empty set of connections.
     #[must_use]
-    pub(crate) fn with_settings(settings: &Settings, latencies: &[LinkLatency]) -> Self {
+    pub(crate) fn new(settings: &Settings, latencies: &[LinkLatency]) -> Self {
         let members = settings.machines();
         let mut undialable = vec![0; members];
         if let Some(member) = (settings.undialable_member as usize).checked_sub(1) {

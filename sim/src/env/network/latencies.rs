@@ -1,7 +1,7 @@
 //! The minimum one-way latency of each link.
 
 use crate::base::time::Micros;
-use crate::plan::types::{LinkLatency, Settings};
+use crate::plan::{LinkLatency, Settings};
 
 /// Latencies by sender and receiver, which are indexed from 0.
 #[derive(Clone, Debug)]

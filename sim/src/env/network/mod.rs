@@ -31,7 +31,7 @@ use crate::base::fast_map::FastMap;
 use crate::base::fate::{ALWAYS, Fate};
 use crate::base::ids::index_of;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{DroppedMessage, FaultKind, LinkLatency, Settings};
+use crate::plan::{DroppedMessage, FaultKind, LinkLatency, Settings};
 
 use connections::{Connections, End};
 use latencies::Latencies;
@@ -144,9 +144,9 @@ pub struct Network {
 impl Network {
     /// Creates a network without faults.
     #[must_use]
-    pub(crate) fn with_settings(settings: &Settings, latencies: &[LinkLatency]) -> Self {
+    pub(crate) fn new(settings: &Settings, latencies: &[LinkLatency]) -> Self {
         let members = settings.machines();
-        let connections = Connections::with_settings(settings, latencies);
+        let connections = Connections::new(settings, latencies);
         let latencies = Latencies::new(settings, latencies);
         Self {
             connections,

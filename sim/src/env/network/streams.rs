@@ -18,7 +18,7 @@ use super::Network;
 use super::connections::End;
 use crate::base::counters::{Counter, Counters};
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 const INITIAL_PACKETS: usize = 10;
 const MIN_RETRANSMIT_TIMEOUT: Micros = 200 * MILLI;

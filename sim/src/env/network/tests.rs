@@ -3,7 +3,7 @@
 use quorate_core::types::{Index, NodeId, Term};
 
 use super::*;
-use crate::plan::types::Target;
+use crate::plan::Target;
 
 fn settings() -> Settings {
     Settings { seed: 11, members: 3, latency: 1_000, jitter: 500, ..Settings::default() }
@@ -21,7 +21,7 @@ fn accepted(to: u64, matched: u64) -> Envelope {
 /// Returns the latencies of each message: none if it is lost, two if it is duplicated. The messages
 /// are sent a second apart, so that none waits for another.
 fn arrivals(link_faults: &[(u32, FaultKind)], messages: &[Envelope]) -> Vec<Vec<Micros>> {
-    let mut network = Network::with_settings(&settings(), &[]);
+    let mut network = Network::new(&settings(), &[]);
     for (fault, what) in link_faults {
         assert!(network.inject(*fault, what, None));
     }
@@ -75,7 +75,7 @@ fn a_repeated_message_is_not_always_lost() {
 
 #[test]
 fn partition_blocks_new_messages_and_can_drop_those_in_flight() {
-    let mut network = Network::with_settings(&settings(), &[]);
+    let mut network = Network::new(&settings(), &[]);
     let mut counters = Counters::default();
     let mut in_flight = Vec::new();
     network.transmit(0, outgoing(&accepted(2, 1)), &mut counters, &mut |_, id| in_flight.push(id));
@@ -90,7 +90,7 @@ fn partition_blocks_new_messages_and_can_drop_those_in_flight() {
 
 #[test]
 fn a_link_without_faults_keeps_order() {
-    let mut network = Network::with_settings(&Settings { jitter: 50_000, ..settings() }, &[]);
+    let mut network = Network::new(&Settings { jitter: 50_000, ..settings() }, &[]);
     let mut times = Vec::new();
     for n in 1..100 {
         let counters = &mut Counters::default();

@@ -14,7 +14,7 @@ use quorate_checks::watch::{self, Guarantee};
 use crate::base::counters::{Counter, Counters};
 use crate::base::time::MILLI;
 use crate::base::violation::{Invariant, Violation};
-use crate::plan::types::{FaultKind, Plan};
+use crate::plan::{FaultKind, Plan};
 
 /// How long a healthy cluster may take to remove a lease after its TTL has elapsed.
 const SLACK: u64 = 10_000 * MILLI;

@@ -17,7 +17,7 @@ use quorate_checks::revision::{endpoints, sessions};
 
 use crate::base::counters::{Counter, Counters};
 use crate::base::violation::{Invariant, Violation};
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 
 /// The budget of the guided checker for one history.
 const BUDGET: Budget = Budget { steps: 1_000_000, states: 20_000 };

@@ -13,7 +13,7 @@ use crate::base::counters::Counter;
 use crate::base::time::{Micros, SECOND};
 use crate::cluster::{Cluster, Name};
 use crate::faults::partitions::links_around;
-use crate::plan::types::Direction;
+use crate::plan::Direction;
 use crate::workloads::{Workloads, operator};
 
 /// A follower has caught up if at most this many committed entries are unapplied.

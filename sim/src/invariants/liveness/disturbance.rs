@@ -30,10 +30,10 @@ use crate::cluster::hooks::Hooks;
 use crate::cluster::timeline::{self, Disturbance, STAGE_TIMEOUTS, Stage};
 use crate::cluster::{Cluster, Name, links, process, streams};
 use crate::faults::partitions::links_around;
-use crate::plan::types::AvailabilityCheck::{
+use crate::plan::AvailabilityCheck::{
     LeaderPowerLoss, LostForwards, LostMixedForwards, MuteTransferee,
 };
-use crate::plan::types::{Actor, Direction};
+use crate::plan::{Actor, Direction};
 use crate::workloads::Workloads;
 
 /// Long enough to lose forwarded requests, but too short to have any other effect.

@@ -12,7 +12,7 @@ use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::{Cluster, Name};
 use crate::invariants::wording;
-use crate::plan::types;
+use crate::plan;
 use crate::workloads::tokens::signed_read;
 
 impl Users {
@@ -74,7 +74,7 @@ impl Permissions {
             Err(Failure::Refused(error)) => Some(*error),
             Ok(_) => None,
         };
-        let user = Arc::from(types::Name::Number(user).user());
+        let user = Arc::from(plan::Name::Number(user).user());
         let expected = users.jwt_error(&Login { user, revision: Some(revision) });
         if result != expected {
             let what = format!(

@@ -279,7 +279,7 @@ impl Checker for Permissions {
         if !cluster.plan.settings.auth {
             return Ok(());
         }
-        let user = &crate::plan::types::Name::Number(client as u8).user();
+        let user = &crate::plan::Name::Number(client as u8).user();
         for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
             if !self.might_see(user, &kv.key, kv.mod_revision) {
                 let (key, at) = (kv.key.escape_ascii(), kv.mod_revision);

@@ -17,7 +17,7 @@ use super::users::{Access, Users};
 use super::{access_denial, key_access, of_delete, of_put, of_range, of_txn, range_access};
 use crate::base::fate::Fate;
 use crate::invariants::wording;
-use crate::plan::types::Name;
+use crate::plan::Name;
 use crate::workloads::clients::requests::key_name;
 
 /// The number of requests that are tried after each change.

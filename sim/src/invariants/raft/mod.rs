@@ -33,7 +33,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::log_model::{EntryDigest, LogModel, LogWrite};
 use crate::cluster::raft_model::{RaftModel, State, Turn};
 use crate::invariants::wording;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 use commit::Committed;
 use contact::Contact;
 use member::MemberModel;

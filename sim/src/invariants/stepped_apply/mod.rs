@@ -25,7 +25,7 @@ use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::env::archive::History;
 use crate::invariants::results;
-use crate::plan::types::Limit;
+use crate::plan::Limit;
 
 /// More steps than any entry of a plan needs.
 const MAX_STEPS: u64 = 200_000;

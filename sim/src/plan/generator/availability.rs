@@ -3,7 +3,7 @@
 
 use super::PlanBuilder;
 use crate::base::fate::Fate;
-use crate::plan::types::{AvailabilityCheck, Settings};
+use crate::plan::{AvailabilityCheck, Settings};
 
 /// How many plans in a million have no faults.
 const FAULT_FREE_PPM: u32 = 30_000;

@@ -5,7 +5,7 @@
 use super::{PlanBuilder, Profile};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many of the runs of the profile `Behind` have it, in millionths.
 const SHARE_PPM: u32 = 600_000;

@@ -4,7 +4,7 @@
 use super::Density;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{
+use crate::plan::{
     Actor, FaultKind, Keys, Lease, Op, Plan, Put, PutLease, Range, Request, Settings, Target,
 };
 

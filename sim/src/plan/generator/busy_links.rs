@@ -6,7 +6,7 @@ use super::Density;
 use super::mechanisms::SERVER;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{Lease, Op, Plan, Put, PutLease, Request, Settings};
+use crate::plan::{Lease, Op, Plan, Put, PutLease, Request, Settings};
 
 /// The share of plans at the default fault density, per million.
 const SHARE_PPM: u32 = 15_000;

@@ -11,8 +11,8 @@
 
 use super::{PlanBuilder, Profile};
 use crate::base::time::{SECOND, TICK};
-use crate::plan::types::Settings;
-use crate::plan::types::WRITE_PAUSE;
+use crate::plan::Settings;
+use crate::plan::WRITE_PAUSE;
 
 /// The maximum size of a command that is written while a follower catches up.
 const MAX_COMMAND_BYTES: u64 = 50;

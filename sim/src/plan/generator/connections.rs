@@ -13,7 +13,7 @@ use quorate_core::random::Random;
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
 /// One in this many runs has connection faults. For busy plans the rate is doubled.
 const ONE_IN: u64 = 4;

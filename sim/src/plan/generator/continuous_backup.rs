@@ -2,7 +2,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{FaultKind, Plan, Target, Trigger};
+use crate::plan::{FaultKind, Plan, Target, Trigger};
 
 /// The share of plans, per million.
 const SHARE_PPM: u32 = 80_000;

@@ -3,7 +3,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{Actor, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who};
+use crate::plan::{Actor, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who};
 
 /// The share of suitable plans with connection faults or membership changes, per million.
 const SHARE_PPM: u32 = 300_000;

@@ -5,9 +5,7 @@ use super::bad_disks::small_requests;
 use super::mechanisms::SERVER;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{
-    Actor, Direction, FaultKind, InFlight, LinkLatency, Plan, Settings, Target,
-};
+use crate::plan::{Actor, Direction, FaultKind, InFlight, LinkLatency, Plan, Settings, Target};
 
 /// The share of plans at the default fault density, per million.
 const SHARE_PPM: u32 = 50_000;

@@ -9,7 +9,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{FaultKind, Files, Plan, Target, Trigger};
+use crate::plan::{FaultKind, Files, Plan, Target, Trigger};
 
 /// How many runs in a million have such faults.
 const SHARE_PPM: u32 = 60_000;

@@ -2,7 +2,7 @@
 //! neither the rest of a seed's plan nor the plans of the seeds that do not draw it.
 
 use super::Density;
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 
 impl Plan {
     /// The additions of release 0.4.0, which must not change.

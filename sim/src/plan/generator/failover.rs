@@ -5,7 +5,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{FaultKind, InFlight, Plan, Target, Trigger};
+use crate::plan::{FaultKind, InFlight, Plan, Target, Trigger};
 
 impl Plan {
     pub(super) fn with_fast_failover(mut self) -> Self {

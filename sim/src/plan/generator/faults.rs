@@ -2,7 +2,7 @@
 
 use super::{PlanBuilder, Profile};
 use crate::base::time::{FROZEN, MILLI, Micros, SECOND};
-use crate::plan::types::{
+use crate::plan::{
     Actor, Direction, Fault, FaultKind, Files, InFlight, Moment, Target, Trigger, Who,
 };
 

@@ -14,7 +14,7 @@
 
 use super::PlanBuilder;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How long a round takes, in election timeouts.
 const ROUND: u64 = 15;

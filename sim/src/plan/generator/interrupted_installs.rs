@@ -7,7 +7,7 @@ use super::Density;
 use super::mechanisms::SERVER;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{
+use crate::plan::{
     FaultKind, Moment, Op, Plan, Put, PutLease, Request, Settings, Target, Trigger, Who,
 };
 

@@ -11,7 +11,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{
+use crate::plan::{
     Direction, FaultKind, InFlight, MemberOp, Moment, Op, Request, Target, Trigger, Who,
 };
 

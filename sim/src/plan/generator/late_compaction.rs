@@ -13,7 +13,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{
+use crate::plan::{
     Actor, FaultKind, Keys, Op, Put, PutLease, Request, RevisionRef, Stream, Target, Trigger, Watch,
 };
 

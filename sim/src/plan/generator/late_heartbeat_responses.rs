@@ -12,7 +12,7 @@
 use super::{PlanBuilder, Profile};
 use crate::base::fate::Fate;
 use crate::base::time::SECOND;
-use crate::plan::types::{Actor, Direction, FaultKind, InFlight, Settings, Target, Trigger};
+use crate::plan::{Actor, Direction, FaultKind, InFlight, Settings, Target, Trigger};
 
 /// How many of the runs of the profile `Stale` have it, in millionths.
 const SHARE_PPM: u32 = 400_000;

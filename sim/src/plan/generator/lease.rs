@@ -5,7 +5,7 @@
 
 use super::{PlanBuilder, Profile};
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{Lease, Request};
+use crate::plan::{Lease, Request};
 
 /// The leases that clients share. Any nonzero number is a valid ID.
 const SHARED_LEASES: [Lease; 5] =

@@ -9,7 +9,7 @@ use quorate_core::random::Random;
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Target, Trigger};
+use crate::plan::{FaultKind, Target, Trigger};
 
 /// The percentage of runs in which members publish their URLs, if the base settings omit that.
 const PUBLISH_PERCENT: u64 = 50;

@@ -1,7 +1,7 @@
 //! Plans with clients that take locks.
 //!
 //! Some seeds have them, independently of the rest of their plan. The search for a planted lock bug
-//! enables them for every seed. For the other released bugs they are disabled, so that a log bug is
+//! enables them for every seed. For most other bugs they are disabled, so that a log bug is
 //! not found only through a lock.
 
 use super::Plan;
@@ -12,12 +12,12 @@ use crate::base::fate::Fate;
 const ONE_IN: u64 = 5;
 
 impl Plan {
-    /// Adds lock clients if the bug needs them, and removes them for any other released bug.
+    /// Adds lock clients if the bug needs them, and otherwise removes them unless it needs worlds.
     pub(crate) fn with_lock_clients_for(mut self, bug: Bug) -> Self {
         if bug.needs_locks() {
             return self.with_lock_clients();
         }
-        if bug.is_in_format2() {
+        if !bug.needs_worlds() {
             (self.settings.lock_clients, self.settings.election_observers) = (0, 0);
             self.settings.repeated_lock_requests = false;
         }

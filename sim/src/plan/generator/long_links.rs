@@ -12,7 +12,7 @@
 use super::{Plan, PlanBuilder, Settings};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Target, Trigger};
+use crate::plan::{FaultKind, Target, Trigger};
 
 /// How many plans in a million have long links.
 const SHARE_PPM: u32 = 4000;

@@ -4,7 +4,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::SECOND;
-use crate::plan::types::{Actor, FaultKind, Moment, Settings, Target, Trigger, Who};
+use crate::plan::{Actor, FaultKind, Moment, Settings, Target, Trigger, Who};
 
 /// How many runs in a million have each kind of stall.
 const SHARE_PPM: u32 = 50_000;

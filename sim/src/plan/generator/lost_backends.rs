@@ -3,7 +3,7 @@
 use super::PlanBuilder;
 use crate::base::fate::{ALWAYS, Fate};
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many runs in a million have such faults.
 const SHARE_PPM: u32 = 60_000;

@@ -2,7 +2,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{FaultKind, Plan, Target};
+use crate::plan::{FaultKind, Plan, Target};
 
 /// The share of suitable plans with a fixed membership, per million.
 const SHARE_PPM: u32 = 40_000;

@@ -7,7 +7,7 @@
 use super::{PlanBuilder, Profile};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many of a million runs of the profile `Leases` have it.
 const SHARE_PPM: u32 = 300_000;

@@ -8,9 +8,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{
-    Delete, Keys, Op, Put, PutLease, Range, Request, RevisionRef, Txn, TxnOp,
-};
+use crate::plan::{Delete, Keys, Op, Put, PutLease, Range, Request, RevisionRef, Txn, TxnOp};
 
 /// How many plans in a million have many keys.
 const SHARE_PPM: u32 = 60_000;

@@ -12,7 +12,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{Keys, Op, Put, PutLease, Request, Stream, Watch};
+use crate::plan::{Keys, Op, Put, PutLease, Request, Stream, Watch};
 
 /// How many plans in a million have many watches.
 const SHARE_PPM: u32 = 40_000;

@@ -3,7 +3,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{FaultKind, Limit, Plan, Setting, Settings};
+use crate::plan::{FaultKind, Limit, Plan, Setting, Settings};
 
 /// Everything that the server cannot turn off. A new mechanism is off in plan files, and on here.
 pub(super) const SERVER: Settings = Settings {

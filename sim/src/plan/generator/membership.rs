@@ -12,7 +12,7 @@ use quorate_core::random::Random;
 use super::{PlanBuilder, Profile};
 use crate::base::fate::{ALWAYS, Fate};
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
 
 /// How many runs in a million change the membership.
 const SHARE_PPM: u32 = 150_000;

@@ -6,7 +6,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{FaultKind, MemberOp, Plan, Request, Target, Txn, TxnOp};
+use crate::plan::{FaultKind, MemberOp, Plan, Request, Target, Txn, TxnOp};
 
 /// The share of plans with membership changes, per million.
 const SHARE_PPM: u32 = 400_000;

@@ -102,7 +102,7 @@ use crate::base::bug::Bug;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND, TICK};
 use crate::plan::text::numbers::Numbers;
-use crate::plan::types::{Fault, Plan, Settings};
+use crate::plan::{Fault, Plan, Settings};
 pub(crate) use density::Density;
 
 /// The number of runs per million that use the default heartbeat interval and election timeout.
@@ -194,8 +194,8 @@ impl Generator {
         if let Some(bug) = planted {
             plan = plan.with_lock_clients_for(bug);
         }
-        // Earlier releases search for the bugs of format 2 with simpler plans.
-        if has_server_mechanisms || !planted.is_some_and(Bug::is_in_format2) {
+        // Earlier releases search for most bugs with simpler plans.
+        if has_server_mechanisms || planted.is_none_or(Bug::needs_worlds) {
             plan = plan.with_variations();
             if builder.has_connection_faults {
                 plan = plan.with_fast_failover();

@@ -8,7 +8,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, MemberOp, Settings, Target, Trigger};
+use crate::plan::{FaultKind, MemberOp, Settings, Target, Trigger};
 
 /// How many runs per million with three members and membership changes have such a removal.
 const SHARE_PPM: u32 = 300_000;

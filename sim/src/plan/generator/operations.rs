@@ -6,7 +6,7 @@
 use super::{PlanBuilder, Profile, whole_ticks};
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::{Plan, Settings};
+use crate::plan::{Plan, Settings};
 
 /// A small storage quota.
 const QUOTAS: u32 = 80_000;

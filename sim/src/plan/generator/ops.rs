@@ -2,7 +2,7 @@
 
 use super::{PlanBuilder, Profile};
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{Delete, Keys, Only, Op, Put, PutLease, Range, Request, RevisionRef};
+use crate::plan::{Delete, Keys, Only, Op, Put, PutLease, Range, Request, RevisionRef};
 
 /// Kinds of requests that a run may have. Puts, deletes and reads are in every run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -8,7 +8,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{
+use crate::plan::{
     Actor, Delete, FaultKind, Keys, Limit, Moment, Op, Plan, Put, PutLease, Request, RevisionRef,
     Settings, Stream, Target, Trigger, Txn, TxnOp, Watch, Who,
 };

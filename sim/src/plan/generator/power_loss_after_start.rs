@@ -7,7 +7,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Target, Trigger};
+use crate::plan::{FaultKind, Target, Trigger};
 
 /// How many runs in a million have such members.
 const SHARE_PPM: u32 = 30_000;

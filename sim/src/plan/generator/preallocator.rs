@@ -6,7 +6,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{Actor, FaultKind, Target, Trigger};
+use crate::plan::{Actor, FaultKind, Target, Trigger};
 
 /// How many runs in a million have such stalls.
 const SHARE_PPM: u32 = 150_000;

@@ -15,7 +15,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{Actor, FaultKind, Lease, Op, Put, PutLease, Request, Target, Trigger};
+use crate::plan::{Actor, FaultKind, Lease, Op, Put, PutLease, Request, Target, Trigger};
 
 /// How many plans in a million race with an expiry.
 const EXPIRY_PPM: u32 = 30_000;

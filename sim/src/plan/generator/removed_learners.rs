@@ -10,7 +10,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, MemberOp, Target, Trigger};
+use crate::plan::{FaultKind, MemberOp, Target, Trigger};
 
 /// How many runs per million with membership changes have such learners.
 const SHARE_PPM: u32 = 250_000;

@@ -8,7 +8,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Moment, Op, Request, Target, Trigger, Who};
+use crate::plan::{FaultKind, Moment, Op, Request, Target, Trigger, Who};
 
 /// How many runs in a million have this scenario.
 const SHARE_PPM: u32 = 30_000;

@@ -8,7 +8,7 @@
 
 use super::PlanBuilder;
 use crate::base::time::MILLI;
-use crate::plan::types::{FaultKind, Op, Request, Target, Trigger};
+use crate::plan::{FaultKind, Op, Request, Target, Trigger};
 
 /// The percentage of reads that are replaced by a leadership transfer.
 const TRANSFER_PERCENT: u64 = 10;

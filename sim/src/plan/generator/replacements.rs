@@ -8,7 +8,7 @@
 
 use super::PlanBuilder;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Files, MemberOp, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, Files, MemberOp, Moment, Target, Trigger, Who};
 
 const MAX_FAULTS: u64 = 4;
 

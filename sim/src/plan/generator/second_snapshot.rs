@@ -10,7 +10,7 @@
 
 use super::PlanBuilder;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{Actor, FaultKind, Moment, Target, Trigger, Who};
+use crate::plan::{Actor, FaultKind, Moment, Target, Trigger, Who};
 
 /// How long one round takes.
 const ROUND: Micros = 5 * SECOND;

@@ -10,7 +10,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{Target, Trigger};
+use crate::plan::{Target, Trigger};
 
 /// How many runs in a million have such leaders.
 const SHARE_PPM: u32 = 30_000;

@@ -3,7 +3,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// How many plans in a million corrupt snapshot chunks.
 const CORRUPT_CHUNKS_PPM: u32 = 100_000;

@@ -13,7 +13,7 @@ use super::mechanisms::SERVER;
 use super::overlaps::millis;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{FaultKind, Plan, Settings, Target, Trigger};
+use crate::plan::{FaultKind, Plan, Settings, Target, Trigger};
 
 /// The share of plans at the default fault density, per million.
 const SHARE_PPM: u32 = 50_000;

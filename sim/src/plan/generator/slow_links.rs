@@ -11,7 +11,7 @@
 use super::{Plan, PlanBuilder, Settings};
 use crate::base::fate::Fate;
 use crate::base::time::{Micros, SECOND};
-use crate::plan::types::{FaultKind, Op, Put, PutLease, Request, Target, Trigger};
+use crate::plan::{FaultKind, Op, Put, PutLease, Request, Target, Trigger};
 
 /// How many plans in a million have slow links.
 const SHARE_PPM: u32 = 4000;

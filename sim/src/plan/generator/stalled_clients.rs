@@ -5,7 +5,7 @@ use super::mechanisms::SERVER;
 use super::overlaps::{add_client, force_snapshot, millis, watch, write};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{Plan, Request, Settings, Stream};
+use crate::plan::{Plan, Request, Settings, Stream};
 
 /// The share of plans at the default fault density, per million.
 const SHARE_PPM: u32 = 50_000;

@@ -12,7 +12,7 @@ use super::Density;
 use super::mechanisms::SERVER;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{
+use crate::plan::{
     Direction, FaultKind, InFlight, Lease, Op, Plan, Put, PutLease, Request, Settings, Target,
     Trigger,
 };

@@ -6,7 +6,7 @@
 
 use super::PlanBuilder;
 use super::ops::Workload;
-use crate::plan::types::{Aspect, Compare, Keys, Operand, Relation, Txn, TxnOp};
+use crate::plan::{Aspect, Compare, Keys, Operand, Relation, Txn, TxnOp};
 
 impl PlanBuilder {
     /// Generates a transaction with at most `depth` levels of nesting.

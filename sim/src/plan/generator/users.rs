@@ -16,7 +16,7 @@ use quorate_core::random::Random;
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{
+use crate::plan::{
     Access, Aspect, Compare, Delete, FaultKind, Keys, Lease, Name, Op, Operand, Put, PutLease,
     Relation, Request, RevisionRef, Stream, Target, Trigger, Txn, TxnOp, UserChange as Change,
     Watch,

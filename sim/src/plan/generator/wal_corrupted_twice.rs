@@ -10,7 +10,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{Direction, FaultKind, Files, InFlight, Target, Trigger};
+use crate::plan::{Direction, FaultKind, Files, InFlight, Target, Trigger};
 
 /// How many runs in a million have such members.
 const SHARE_PPM: u32 = 60_000;

@@ -8,7 +8,7 @@
 use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
-use crate::plan::types::{FaultKind, Files, Moment, Target, Trigger, Who};
+use crate::plan::{FaultKind, Files, Moment, Target, Trigger, Who};
 
 /// How many runs in a million have such faults.
 const SHARE_PPM: u32 = 30_000;

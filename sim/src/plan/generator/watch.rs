@@ -7,7 +7,7 @@
 use super::PlanBuilder;
 use super::ops::Workload;
 use crate::base::time::MILLI;
-use crate::plan::types::{Filter, Keys, Op, Request, Stream, Watch};
+use crate::plan::{Filter, Keys, Op, Request, Stream, Watch};
 
 impl PlanBuilder {
     /// Generates a watch request. `assign_cancel_targets` fills in the target of a cancel later.

@@ -5,7 +5,7 @@ use std::fmt;
 use super::{Read, Words};
 use crate::base::counters::Counter;
 use crate::base::violation::Invariant;
-use crate::plan::types::{Broken, Expect};
+use crate::plan::{Broken, Expect};
 
 impl Expect {
     /// Reads what follows the word `expect`.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Read, Words, links, number};
 use crate::base::time::Span;
-use crate::plan::types::{
+use crate::plan::{
     Actor, Direction, DroppedMessage, Fault, FaultKind, Files, InFlight, MemberOp, Moment, Role,
     Target, Trigger, Who,
 };

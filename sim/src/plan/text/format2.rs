@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::numbers::Numbers;
-use crate::plan::types::{Broken, Expect, Fault, FaultKind, Op, Plan};
+use crate::plan::{Broken, Expect, Fault, FaultKind, Op, Plan};
 
 /// Keywords of faults in format 2, and their names in format 3.
 pub(super) const RENAMED: &[(&str, &str)] = &[
@@ -95,7 +95,7 @@ pub fn encode(plan: &Plan) -> Result<Numbers, String> {
     }
     let mut new = plan.expect.clone();
     new.at_least.retain(|(counter, _)| !counter.is_in_format2());
-    new.broken.take_if(|it| it.bug.is_in_format2() && it.invariant.is_in_format2());
+    new.broken.take_if(|it| it.invariant.is_in_format2());
     match new.to_string().lines().next() {
         Some(line) => Err(line.to_owned()),
         None => Numbers::encode(&plan.settings),

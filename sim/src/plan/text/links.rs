@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Read, Words};
 use crate::base::time::Span;
-use crate::plan::types::{LinkLatency, Role};
+use crate::plan::{LinkLatency, Role};
 
 /// The number of machines in the largest cluster.
 const MAX_LISTED: usize = 9;

@@ -22,8 +22,8 @@ use std::str::FromStr;
 
 pub use self::parser::Parsed;
 use self::words::{Read, Words, number};
-use super::types::{Plan, Settings};
 use super::validation::{Problem, Severity, problems};
+use super::{Plan, Settings};
 
 /// A text format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

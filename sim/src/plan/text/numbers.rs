@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Read, Words};
 use crate::base::time::{Span, TICK};
-use crate::plan::types::{AvailabilityCheck, Setting, Settings};
+use crate::plan::{AvailabilityCheck, Setting, Settings};
 
 /// The flag in `oddities` that enables tiny value caches. The lower bits are a level.
 pub const VALUE_CACHES: u64 = 4;

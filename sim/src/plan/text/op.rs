@@ -4,8 +4,8 @@ use std::fmt;
 
 use super::{Read, Words, number};
 use crate::base::time::Span;
-use crate::plan::types::UserChange;
-use crate::plan::types::{
+use crate::plan::UserChange;
+use crate::plan::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Only, Op, Operand, Put, PutLease, Range,
     Relation, Request, RevisionRef, Stream, Txn, TxnOp, Watch,
 };

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::numbers::Numbers;
 use super::{Format, PlanError, Read, Words, format2, workload};
-use crate::plan::types::domain::{Domain as _, Number};
-use crate::plan::types::{Fault, LinkLatency, Op, Plan, Setting, Settings};
+use crate::plan::domain::{Domain as _, Number};
 use crate::plan::validation::{Line, Problem, Severity, problems};
+use crate::plan::{Fault, LinkLatency, Op, Plan, Setting, Settings};
 
 /// A parsed plan, with its format and warnings.
 #[derive(Clone, Debug)]

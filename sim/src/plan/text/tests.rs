@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::{env, fs};
 
 use super::format2::RENAMED;
-use crate::plan::types::{Plan, Settings};
+use crate::plan::{Plan, Settings};
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/plans.md");
 const MARKER: &str =

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{Read, Words, number};
-use crate::plan::types::{Access, Keys, Name, UserChange};
+use crate::plan::{Access, Keys, Name, UserChange};
 
 impl Name {
     fn read(words: &mut Words<'_>) -> Read<Self> {

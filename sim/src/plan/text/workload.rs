@@ -2,7 +2,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Span};
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 pub const MAX_OPERATIONS: u64 = 10_000;
 const KEYS: u64 = 5;

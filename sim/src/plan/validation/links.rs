@@ -1,7 +1,7 @@
 //! Checks the links that partitions and latencies name.
 
 use super::{Valid, check_member, check_time};
-use crate::plan::types::{LinkLatency, Role, Settings};
+use crate::plan::{LinkLatency, Role, Settings};
 
 pub fn check_link((from, to): (Role, Role), settings: &Settings) -> Valid {
     let followers = settings.machines().saturating_sub(1);

@@ -23,7 +23,7 @@ use madsim::task::{NodeId, spawn_local};
 use madsim::time::{TimeHandle, sleep};
 
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 use crate::run::Outcome;
 use crate::run::world::{Event, Location, ProcessChange, World};
 

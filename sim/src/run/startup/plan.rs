@@ -1,6 +1,6 @@
 //! A startup plan: its settings, and the steps of the operator.
 
-use crate::plan::types::words;
+use crate::plan::words;
 
 pub(super) const MACHINES: usize = 4;
 /// The maximum of [`Step::overlap`]. Any step settles in less time.

@@ -15,7 +15,7 @@ use std::str::FromStr;
 
 use super::plan::{Action, Interruption, MACHINES, MAX_OVERLAP, StartupPlan, Step};
 use super::validation::validate;
-use crate::plan::types::words;
+use crate::plan::words;
 
 const HEAD: &str = "quorate startup plan 1";
 const PARTITIONED: &str = "partitioned";

@@ -13,7 +13,7 @@ use crate::base::time::{Micros, TICK};
 use crate::cluster::Cluster;
 use crate::cluster::host::Running;
 use crate::cluster::labels::key_name;
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 /// The maximum length of [`Look::log`].
 const SUMMARY_ENTRIES: u64 = 8;

@@ -38,7 +38,7 @@ use crate::faults::Faults;
 use crate::invariants;
 use crate::invariants::liveness::Liveness;
 use crate::invariants::raft::RaftChecker;
-use crate::plan::types::{Moment, Plan};
+use crate::plan::{Moment, Plan};
 use crate::run::{Outcome, Unused};
 use crate::workloads::{self, Workloads};
 

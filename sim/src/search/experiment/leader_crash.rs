@@ -19,9 +19,9 @@ use crate::base::ids::{id, index_of};
 use crate::base::panics;
 use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
+use crate::plan::Settings;
+use crate::plan::domain::{Domain as _, Number, Switch, TIME, Time};
 use crate::plan::text::parser::{Source, message};
-use crate::plan::types::Settings;
-use crate::plan::types::domain::{Domain as _, Number, Switch, TIME, Time};
 
 const TICK: Micros = 500;
 const TICKS: Time = TIME.in_steps_of(TICK);

@@ -20,7 +20,7 @@ use super::parallel::in_order;
 use crate::base::time::Micros;
 use crate::base::violation::Violation;
 use crate::faults::effects::NoEffect;
-use crate::plan::types::Ignored;
+use crate::plan::Ignored;
 
 /// The results of all runs stay in memory.
 const MAX_RUNS: u64 = 1_000_000;

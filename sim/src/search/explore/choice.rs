@@ -15,7 +15,7 @@ use std::mem::discriminant;
 
 use crate::base::fate::fold;
 use crate::plan::text::numbers::Numbers;
-use crate::plan::types::{FaultKind, Plan, Trigger};
+use crate::plan::{FaultKind, Plan, Trigger};
 
 /// Counts how often each pair of parts has occurred in a plan that was run.
 #[derive(Default)]

@@ -17,35 +17,30 @@ use std::rc::Rc;
 use quorate_core::random::Random;
 
 use super::features::Feature;
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 
 /// The features reached so far, each with a retained plan.
-pub struct Corpus<P = Plan> {
+#[derive(Default)]
+pub struct Corpus {
     /// In the order in which they were first reached.
-    features: Vec<FeatureEntry<P>>,
+    features: Vec<FeatureEntry>,
     indexes: BTreeMap<Feature, usize>,
 }
 
-struct FeatureEntry<P> {
+struct FeatureEntry {
     runs: u32,
-    kept: Rc<RetainedPlan<P>>,
+    kept: Rc<RetainedPlan>,
 }
 
-struct RetainedPlan<P> {
-    plan: P,
+struct RetainedPlan {
+    plan: Plan,
     reached: Vec<usize>,
 }
 
-impl<P> Default for Corpus<P> {
-    fn default() -> Self {
-        Self { features: Vec::new(), indexes: BTreeMap::new() }
-    }
-}
-
-impl<P> Corpus<P> {
+impl Corpus {
     /// Records a plan's features, and retains the plan for those where it is the rarest. Returns
     /// the number of new features.
-    pub fn add(&mut self, plan: P, reached: &BTreeSet<Feature>) -> usize {
+    pub fn add(&mut self, plan: Plan, reached: &BTreeSet<Feature>) -> usize {
         let before = self.features.len();
         let next = |at: &mut usize| std::mem::replace(at, *at + 1);
         let mut free = before;
@@ -69,7 +64,7 @@ impl<P> Corpus<P> {
     }
 
     /// Returns the plan of a random feature, or `None` if the corpus is empty.
-    pub fn pick(&self, random: &mut Random) -> Option<&P> {
+    pub fn pick(&self, random: &mut Random) -> Option<&Plan> {
         let known = self.features.len() as u64;
         (known > 0).then(|| &self.features[random.below(known) as usize].kept.plan)
     }
@@ -80,7 +75,7 @@ impl<P> Corpus<P> {
         self.features.len()
     }
 
-    fn rarity(&self, kept: &RetainedPlan<P>) -> f64 {
+    fn rarity(&self, kept: &RetainedPlan) -> f64 {
         kept.reached.iter().map(|index| 1.0 / f64::from(self.features[*index].runs)).sum()
     }
 }

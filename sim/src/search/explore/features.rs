@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::base::bug::Bug;
 use crate::base::counters::Counter;
 use crate::base::fate::fold;
-use crate::plan::types::Plan;
+use crate::plan::Plan;
 use crate::run::Outcome;
 use crate::run::{Engine, simulate};
 use crate::search::watch_plan;

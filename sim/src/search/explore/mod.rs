@@ -29,9 +29,9 @@ use quorate_core::random::Random;
 use crate::base::bug::{Bug, bug_variable};
 use crate::base::fate::fold;
 use crate::base::violation::Violation;
+use crate::plan::Plan;
 use crate::plan::generator::{Density, Generator};
 use crate::plan::text::Format;
-use crate::plan::types::Plan;
 use crate::search::origin::Origin;
 use crate::search::parallel::in_order;
 use crate::search::shrink::Budget;
@@ -49,14 +49,13 @@ const BATCH: u64 = 8;
 /// The upper bound on plan seeds, which keeps them readable.
 const SEED_LIMIT: u64 = 1 << 32;
 
-/// A guided search, whose corpus stores plans as `P`.
-pub struct Search<P = Plan> {
+/// A guided search.
+pub struct Search {
     generator: Generator,
-    store: fn(Plan) -> P,
     random: Random,
     planted: Option<Bug>,
     choice: Choice,
-    corpus: Corpus<P>,
+    corpus: Corpus,
     runs: u64,
     /// Whether the last batch has reached nothing new.
     is_stuck: bool,
@@ -104,30 +103,12 @@ impl Finding {
 }
 
 impl Search {
-    /// Creates a search, optionally with a planted bug.
+    /// Creates a search over the plans of a generator, optionally with a planted bug.
     #[must_use]
-    pub fn new(seed: u64, planted: Option<Bug>) -> Self {
-        Self::with_generator(seed, planted, Generator::Current)
-    }
-
-    /// Like [`Self::new`], with the plans of this generator.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_generator(seed: u64, planted: Option<Bug>, generator: Generator) -> Self {
-        Self::with(seed, planted, generator, |plan| plan)
-    }
-}
-
-impl<P: Clone + Into<Plan>> Search<P> {
-    pub(crate) fn with(
-        seed: u64,
-        planted: Option<Bug>,
-        generator: Generator,
-        store: fn(Plan) -> P,
-    ) -> Self {
+    pub fn new(seed: u64, planted: Option<Bug>, generator: Generator) -> Self {
         let random = Random::new(seed);
         let (choice, corpus) = (Choice::default(), Corpus::default());
-        Self { generator, store, random, planted, choice, corpus, runs: 0, is_stuck: false }
+        Self { generator, random, planted, choice, corpus, runs: 0, is_stuck: false }
     }
 
     /// Runs plans until one fails, or the budget is spent. `each` is called after every run.
@@ -155,7 +136,7 @@ impl<P: Clone + Into<Plan>> Search<P> {
                 if let Err(violation) = outcome.verdict {
                     return Some(Finding { plan, violation });
                 }
-                self.is_stuck &= self.corpus.add((self.store)(plan), &reached) == 0;
+                self.is_stuck &= self.corpus.add(plan, &reached) == 0;
             }
         }
         None
@@ -168,7 +149,7 @@ impl<P: Clone + Into<Plan>> Search<P> {
             && random.below(MUTATE_ONE_IN) == 0
             && let Some(plan) = corpus.pick(random)
         {
-            return vary::vary(plan.clone().into(), *generator, random.below(SEED_LIMIT), random);
+            return vary::vary(plan.clone(), *generator, random.below(SEED_LIMIT), random);
         }
         let seeds = (0..CANDIDATES).map(|_| random.below(SEED_LIMIT));
         let chosen =
@@ -184,7 +165,7 @@ impl<P: Clone + Into<Plan>> Search<P> {
 
     /// Returns the retained plans and their coverage.
     #[must_use]
-    pub const fn corpus(&self) -> &Corpus<P> {
+    pub const fn corpus(&self) -> &Corpus {
         &self.corpus
     }
 }

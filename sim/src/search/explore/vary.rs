@@ -13,7 +13,7 @@ use quorate_core::random::Random;
 
 use crate::base::time::{MILLI, Micros};
 use crate::plan::generator::Generator;
-use crate::plan::types::{Fault, Moment, Plan, Request, Trigger, Who};
+use crate::plan::{Fault, Moment, Plan, Request, Trigger, Who};
 
 /// The maximum number of changes in one mutation.
 const MAX_CHANGES: u64 = 4;

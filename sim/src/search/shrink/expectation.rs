@@ -3,7 +3,7 @@
 use crate::base::bug::Bug;
 use crate::base::counters::Counter;
 use crate::plan::text::Format;
-use crate::plan::types::{Expect, Fault, FaultKind, Plan, Target, Trigger};
+use crate::plan::{Expect, Fault, FaultKind, Plan, Target, Trigger};
 use crate::run::Outcome;
 use crate::search::replay;
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Shrinker;
 use crate::base::ddmin::ddmin;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{Op, Plan, Settings};
 use crate::plan::validation::{Line, problems};
+use crate::plan::{Op, Plan, Settings};
 
 impl Shrinker<'_> {
     /// Removes the operations that were never sent, and the time after the failure.

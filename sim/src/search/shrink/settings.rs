@@ -2,7 +2,7 @@
 
 use super::Shrinker;
 use crate::base::ddmin::ddmin;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// These stay, or have their own steps.
 const SIZES: [&str; 6] = ["seed", "members", "clients", "duration", "wal_segment_bytes", "ignore"];

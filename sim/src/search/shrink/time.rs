@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::Shrinker;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{Plan, Trigger};
+use crate::plan::{Plan, Trigger};
 
 /// Shorter gaps are left alone.
 const MIN_GAP: Micros = 20 * MILLI;

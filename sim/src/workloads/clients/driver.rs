@@ -19,9 +19,7 @@ use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::{self, Phase};
-use crate::plan::types::{
-    AvailabilityCheck, Keys, Lease, Op, Put, PutLease, Range, Request, WRITE_PAUSE,
-};
+use crate::plan::{AvailabilityCheck, Keys, Lease, Op, Put, PutLease, Range, Request, WRITE_PAUSE};
 use crate::workloads::tokens;
 
 /// The first operation number for probes and retries.

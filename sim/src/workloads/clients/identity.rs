@@ -10,7 +10,7 @@ use quorate_core::router::Request as ApiRequest;
 
 use super::Client;
 use crate::cluster::Cluster;
-use crate::plan::types::Name;
+use crate::plan::Name;
 
 /// Returns the credentials that a client sends with `request`.
 pub fn credentials(

@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::cluster::event::Event;
 use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
-use crate::plan::types::Actor;
+use crate::plan::Actor;
 
 /// Small limits, so that some requests must wait.
 const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 1, leases: 8 };

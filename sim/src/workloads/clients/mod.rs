@@ -33,7 +33,7 @@ use crate::base::time::Micros;
 use crate::cluster::checker::ClientCall;
 use crate::cluster::record::OpenCall;
 use crate::cluster::reply::Reply;
-use crate::plan::types::{Op, Plan, Request};
+use crate::plan::{Op, Plan, Request};
 
 /// All clients.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::router::Request as ApiRequest;
 
 use crate::cluster::reply::Reply;
-use crate::plan::types::RevisionRef;
+use crate::plan::RevisionRef;
 
 /// The state that one client has observed.
 #[derive(Debug)]

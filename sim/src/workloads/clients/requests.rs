@@ -16,7 +16,7 @@ use quorate_core::types::{LeaseId, NodeId};
 use super::identity::token;
 use super::observed::{Observed, ObservedByAny};
 use super::users::auth_change;
-use crate::plan::types::{
+use crate::plan::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Name, Only, Operand, Put, PutLease, Range,
     Relation, Request, RevisionRef, Txn, TxnOp, Watch,
 };

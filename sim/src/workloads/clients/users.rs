@@ -13,7 +13,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::auth_command::Change;
 
 use super::requests::bounds;
-use crate::plan::types::{Access, UserChange};
+use crate::plan::{Access, UserChange};
 
 /// Converts a change into its API message.
 pub fn auth_change(change: UserChange, number: u32) -> Change {

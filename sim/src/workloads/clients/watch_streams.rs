@@ -22,7 +22,7 @@ use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, watch_hub};
-use crate::plan::types::Stream;
+use crate::plan::Stream;
 
 /// A watch ID that is never assigned.
 const UNKNOWN_WATCH_ID: i64 = i64::MAX;

@@ -8,7 +8,7 @@ use quorate_core::router::Request;
 
 use super::InvalidRequest;
 use crate::base::fate::Fate;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 const UNKNOWN_MEMBER: u64 = 99;
 

@@ -10,7 +10,7 @@ use quorate_core::router::Request;
 use super::InvalidRequest;
 use crate::base::fate::Fate;
 use crate::base::spec::{MAX_REQUEST_BYTES, MAX_TTL};
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// A key that is never written.
 pub const MISSING_KEY: &str = "nowhere";

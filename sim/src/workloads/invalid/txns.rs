@@ -10,7 +10,7 @@ use super::keys::{MISSING_KEY, NO_LEASE};
 use super::{InvalidRequest, conflicts};
 use crate::base::fate::Fate;
 use crate::base::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// Picks an invalid transaction, sometimes nested in another one.
 pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {

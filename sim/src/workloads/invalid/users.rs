@@ -12,7 +12,7 @@ use quorate_core::router::Request;
 
 use super::InvalidRequest;
 use crate::base::fate::Fate;
-use crate::plan::types::Settings;
+use crate::plan::Settings;
 
 /// A user and role name that is never created.
 const UNKNOWN_NAME: &str = "nobody";

@@ -14,7 +14,7 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::labels::Labels;
 use crate::cluster::log_model::LogModel;
 use crate::cluster::raft_model::{RaftModel, State, Turn};
-use crate::plan::types::{Fault, Trigger};
+use crate::plan::{Fault, Trigger};
 
 const UNUSED: &str = "only invariants and faults that lose data query the model";
 

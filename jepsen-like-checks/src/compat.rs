@@ -1,6 +1,0 @@
-//! The names that 0.3.0 gave to renamed items. Each module is re-exported at its released path.
-
-pub mod model_kv {
-    #[deprecated(since = "0.4.0", note = "renamed")]
-    pub use crate::model::kv::MAX_TTL as MOST_TTL;
-}
