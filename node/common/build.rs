@@ -1,9 +1,5 @@
 //! Generates the gRPC services. They use the core's message types, so no conversion is needed.
 
-// For the deprecated `grpc::schema`.
-#[path = "../gateway/build/schema.rs"]
-mod schema;
-
 use std::path::PathBuf;
 
 use tonic_prost_build::{Builder, FileDescriptorSet};
@@ -21,7 +17,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let health = protox::compile(["health.proto"], ["proto"])?;
     let usage = protox::compile(["usage.proto"], ["proto"])?;
     std::fs::write(out.join("methods.rs"), list_methods(&[&services, &health, &usage]))?;
-    schema::generate()?;
     let server = out.join("server");
     std::fs::create_dir_all(&server)?;
     builder_with_core_types()

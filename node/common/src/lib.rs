@@ -8,7 +8,6 @@
 pub mod causes;
 pub mod clock;
 pub mod command_line;
-mod compat;
 pub mod descriptors;
 #[doc(hidden)]
 pub mod diagnosis;

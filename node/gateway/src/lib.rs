@@ -21,7 +21,6 @@ mod integer;
 mod paths;
 mod requests;
 mod responses;
-#[allow(dead_code, reason = "`quorate-common` exports all of this file, as it was released")]
 mod schema;
 #[cfg(test)]
 mod tests;

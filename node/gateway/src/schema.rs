@@ -88,6 +88,7 @@ impl Message {
 }
 
 /// Returns all methods, so that a test can check their paths.
+#[cfg(test)]
 pub fn methods() -> impl Iterator<Item = &'static Method> {
     METHODS.iter()
 }

@@ -11,16 +11,19 @@ use std::time::Duration;
 use quorate_client::settings::Settings;
 use quorate_common::logging;
 use quorate_common::net::listener::Http2;
-use quorate_common::net::tcp::Dialer;
+use quorate_common::net::tcp;
 use quorate_common::runtime::{runtime, wait_for_signal};
 use quorate_common::tls::client::Client;
-use quorate_server::internal::{ProxyConfig, fetch_members};
+use quorate_core::types::Ticks;
+use quorate_server::internal::{Dialer, ProxyConfig, fetch_members};
 use tokio::time::sleep;
 
 use crate::grpc::{self, Config};
 
 /// The pause between attempts to get the member list.
 const PAUSE: Duration = Duration::from_secs(1);
+/// A proxy has no election timeout, so its requests to peers use the timeouts of the default.
+const ELECTION_TIMEOUT: Ticks = Ticks::from_millis(1000);
 /// The dial timeout if the flag is 0.
 const NO_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 /// The largest request size that a member can be configured with, plus overhead.
@@ -77,7 +80,7 @@ async fn fetch_client_urls(config: &ProxyConfig) -> Result<Vec<String>, String> 
     let is_secure = config.peers.iter().any(quorate_common::url::Url::is_secure);
     let options = config.peer_tls.options.clone();
     let tls = is_secure.then(|| Client::new(options, b"").map(Arc::new)).transpose()?;
-    let dialer = Dialer { tls, source: None };
+    let dialer = Dialer { tcp: tcp::Dialer { tls, source: None }, election_timeout: ELECTION_TIMEOUT };
     let mut has_warned = false;
     loop {
         for peer in &config.peers {

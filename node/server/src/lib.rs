@@ -34,7 +34,6 @@
 mod auth;
 mod backend;
 mod builder;
-mod compat;
 mod config;
 mod datadir;
 mod descriptors;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_client::failure::Failure;
 use quorate_common::{shell, to_stderr};
-use quorate_server::internal::{FORCE_WARNING, Unfenced, unfence_with};
+use quorate_server::internal::{FORCE_WARNING, Unfenced, unfence};
 
 use super::failed;
 use super::ownership::write_as_owner_of;
@@ -12,7 +12,7 @@ use super::ownership::write_as_owner_of;
 /// Lifts the fence, and warns if writes may be lost.
 pub fn run(data: &Path, wal: Option<&Path>, force: bool) -> Result<(), Failure> {
     write_as_owner_of(&data.join("member/store"));
-    match unfence_with(data, wal, force).map_err(failed)? {
+    match unfence(data, wal, force).map_err(failed)? {
         Unfenced::Safely => {}
         Unfenced::Forced => to_stderr!("Warning: {FORCE_WARNING}"),
         Unfenced::RolledBack([data, wal]) => to_stderr!(

@@ -18,7 +18,6 @@ use tonic::codegen::BoxFuture;
 
 use super::protocol::status_code;
 
-pub use crate::compat::grpc_deadline::*;
 
 /// The header that carries the client's timeout.
 pub static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");

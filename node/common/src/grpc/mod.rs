@@ -7,10 +7,4 @@ mod gzip;
 pub mod methods;
 pub mod protocol;
 pub mod request_body;
-#[deprecated(
-    since = "0.6.0",
-    note = "only the JSON gateway used it, which is now a crate of its own"
-)]
-#[path = "../../../gateway/src/schema.rs"]
-pub mod schema;
 pub mod stubs;

@@ -31,7 +31,6 @@ use super::framing::{Messages, PREFIX};
 use super::gzip;
 use super::protocol::status;
 use crate::clock::TICK;
-pub use crate::compat::grpc_request_body::*;
 use crate::metrics::values::Counter;
 use crate::net::traffic::Flow;
 

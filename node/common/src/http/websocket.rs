@@ -35,7 +35,6 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::metered::Metered;
-pub use crate::compat::http_websocket::*;
 use crate::grpc::request_body::Share;
 
 const BEARER: &str = "Bearer";

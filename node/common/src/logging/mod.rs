@@ -38,7 +38,6 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use self::file::LogFile;
 use self::sink::Sink;
-pub use crate::compat::logging::*;
 
 /// The logging configuration.
 #[derive(Clone, Debug)]

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use http::Extensions;
 
-pub use crate::compat::net_remote::*;
 use crate::stream::Stream;
 use crate::tls::names::common_name;
 

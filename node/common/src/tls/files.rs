@@ -15,7 +15,6 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 use super::names::{IssuerAndSerial, issuer};
 use super::signatures::KEY_TYPES;
 use super::{Pair, der};
-pub use crate::compat::tls_files::*;
 use crate::text_file;
 
 /// The first byte of a DER file: the SEQUENCE tag.

@@ -8,7 +8,6 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
-pub use crate::compat::tls_names::*;
 use crate::text_file::{of_bytes, of_utf16};
 
 /// The names that a certificate is valid for.

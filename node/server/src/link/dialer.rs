@@ -14,31 +14,33 @@ use crate::config::Config;
 /// How this member connects to its peers.
 #[derive(Clone)]
 pub struct Dialer {
+    /// The TLS configuration and the source address.
     pub tcp: tcp::Dialer,
+    /// Scales the timeouts.
     pub election_timeout: Ticks,
 }
 
 impl Dialer {
-    pub fn new(config: &Config, tls: Option<SharedClient>) -> Self {
+    pub(crate) fn new(config: &Config, tls: Option<SharedClient>) -> Self {
         let tcp = tcp::Dialer { tls, source: config.peer_source };
         Self { tcp, election_timeout: config.election }
     }
 
-    pub fn scale(&self) -> TimeoutScale {
+    pub(crate) fn scale(&self) -> TimeoutScale {
         TimeoutScale::new(self.election_timeout)
     }
 
-    pub async fn open(&self, url: &Url) -> Result<Stream, String> {
+    pub(crate) async fn open(&self, url: &Url) -> Result<Stream, String> {
         Ok(self.dial(url).await?)
     }
 
     /// Like [`Self::open`], but distinguishes a refused connection from other failures.
-    pub async fn dial(&self, url: &Url) -> Result<Stream, DialError> {
+    pub(crate) async fn dial(&self, url: &Url) -> Result<Stream, DialError> {
         self.tcp.dial_with(url, self.scale()).await
     }
 
     /// Waits for a peer's response. `timeout` suits the default election timeout.
-    pub async fn wait<T>(
+    pub(crate) async fn wait<T>(
         &self,
         timeout: Duration,
         response: impl Future<Output = T>,

@@ -29,7 +29,7 @@ pub enum Unfenced {
 }
 
 /// Lifts the fence if no peer can rely on the log in this directory, or with `force`.
-pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfenced, String> {
+pub fn unfence(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfenced, String> {
     let (fence, archive) = (Fence::of(root), Archive::of(root, wal));
     let locks = lock_directory(root, "--data-dir").and_then(|it| Ok((it, lock_member(root)?)));
     let _locks = locks.map_err(|error| error.to_string())?;
