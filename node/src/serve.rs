@@ -15,7 +15,8 @@ use crate::allocator;
 
 /// Runs the server with this command line.
 pub fn run(args: &[OsString]) -> ExitCode {
-    match read(args) {
+    let variables: Vec<_> = std::env::vars_os().collect();
+    match read(args, &variables) {
         Ok(Task::Print(text)) => {
             print!("{text}");
             ExitCode::SUCCESS

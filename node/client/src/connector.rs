@@ -156,7 +156,8 @@ impl Connector {
             Stream::Tcp(stream)
         };
         if let Some(tls) = tls {
-            stream = tls.connect(stream, url.server_name()).await.map_err(|reason| {
+            stream = tls.connect(stream, url.server_name()).await.map_err(|error| {
+                let reason = error.to_string();
                 self.trouble.set(format!("{}: {reason}", self.place));
                 io::Error::other(reason)
             })?;

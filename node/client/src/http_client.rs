@@ -126,7 +126,8 @@ impl Location {
             return Ok((open(&proxy.server, None).await.map_err(proxy_error)?, request));
         };
         let stream = proxy.connect(&self.server).await.map_err(proxy_error)?;
-        let stream = tls.connect(stream, self.server.address().0).await.map_err(proxy_error)?;
+        let stream = tls.connect(stream, self.server.address().0).await;
+        let stream = stream.map_err(|error| proxy_error(error.to_string()))?;
         Ok((stream, Request::builder().uri(path)))
     }
 }

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::{fmt, thread};
 
-
 /// A valid `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. Displays in
 /// normalized form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

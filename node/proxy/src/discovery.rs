@@ -107,7 +107,7 @@ async fn verification_error(client: &Client, record: &Record, domain: &str) -> O
         let Ok(Ok(stream)) = timeout(PROBE_TIMEOUT, connected).await else { return None };
         match timeout(PROBE_TIMEOUT, client.connect(Stream::Tcp(stream), name)).await {
             Ok(Ok(_)) | Err(_) => return None,
-            Ok(Err(reason)) => rejection = Some(reason),
+            Ok(Err(error)) => rejection = Some(error.to_string()),
         }
     }
     rejection

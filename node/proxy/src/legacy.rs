@@ -80,7 +80,8 @@ async fn fetch_client_urls(config: &ProxyConfig) -> Result<Vec<String>, String> 
     let is_secure = config.peers.iter().any(quorate_common::url::Url::is_secure);
     let options = config.peer_tls.options.clone();
     let tls = is_secure.then(|| Client::new(options, b"").map(Arc::new)).transpose()?;
-    let dialer = Dialer { tcp: tcp::Dialer { tls, source: None }, election_timeout: ELECTION_TIMEOUT };
+    let dialer =
+        Dialer { tcp: tcp::Dialer { tls, source: None }, election_timeout: ELECTION_TIMEOUT };
     let mut has_warned = false;
     loop {
         for peer in &config.peers {

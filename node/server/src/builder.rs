@@ -97,7 +97,7 @@ impl Config {
         let argument =
             |(name, value)| OsString::from_iter([OsString::from(format!("--{name}=")), value]);
         let line: Vec<_> = flags.into_iter().map(argument).collect();
-        let task = config::read_with(&line, &[]).map_err(|misuse| misuse.text);
+        let task = config::read(&line, &[]).map_err(|misuse| misuse.text);
         match task.or_kind(ErrorKind::Config)? {
             Task::Serve(config) if config.profiles => {
                 Err("--enable-pprof installs a signal handler, so an embedded member cannot use it")

@@ -52,7 +52,9 @@ impl Access {
     pub async fn handshake(&self, socket: TcpStream, authority: &str) -> Result<Stream, String> {
         let Some(tls) = &self.tls else { return Ok(Stream::Tcp(socket)) };
         let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
-        tls.connect(Stream::Tcp(socket), host.trim_matches(['[', ']'])).await
+        tls.connect(Stream::Tcp(socket), host.trim_matches(['[', ']']))
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 

@@ -144,7 +144,7 @@ impl Dialer {
 
     async fn secure(self, stream: Stream, uri: &Uri) -> io::Result<Stream> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let handshake = self.0.map_err(invalid)?.handshake(stream, host).await;
+        let handshake = self.0.map_err(invalid)?.connect(stream, host).await;
         handshake.map_err(|error| match error.kind() {
             ErrorKind::InvalidData => invalid(error),
             _ => error,

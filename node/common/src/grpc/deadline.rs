@@ -18,7 +18,6 @@ use tonic::codegen::BoxFuture;
 
 use super::protocol::status_code;
 
-
 /// The header that carries the client's timeout.
 pub static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 

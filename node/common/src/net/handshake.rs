@@ -60,12 +60,14 @@ enum HandshakeError {
 
 impl Handshake {
     /// Creates the handshake for a port that accepts the given protocols.
-    pub fn new(endpoint: &'static str, accepts: Accepts, tls: Option<SharedServer>) -> Self {
-        Self { endpoint, accepts, tls, log: Throttle::default(), timeout: HANDSHAKE_TIMEOUT }
-    }
-
-    pub(crate) fn with_timeouts(self, scale: TimeoutScale) -> Self {
-        Self { timeout: scale.time(HANDSHAKE_TIMEOUT), ..self }
+    pub fn new(
+        endpoint: &'static str,
+        accepts: Accepts,
+        tls: Option<SharedServer>,
+        scale: TimeoutScale,
+    ) -> Self {
+        let timeout = scale.time(HANDSHAKE_TIMEOUT);
+        Self { endpoint, accepts, tls, log: Throttle::default(), timeout }
     }
 
     /// Waits for the first byte, and performs the TLS handshake if needed. On failure, closes the

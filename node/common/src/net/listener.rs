@@ -74,19 +74,8 @@ pub const KEEPALIVE: Duration = Duration::from_secs(30);
 pub trait Handler: Clone + Send + Sync + 'static {
     /// The response future. It should be small, because it is moved several times.
     type Future: Future<Output = Result<Response<Body>, Infallible>> + Send;
-    /// Handles one request of this client.
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future;
-
-    /// Like `handle`, for a handler that needs the progress of the request's connection.
-    #[doc(hidden)]
-    fn handle_with(
-        &self,
-        request: Request<Incoming>,
-        remote: &Arc<Remote>,
-        _: Flow,
-    ) -> Self::Future {
-        self.handle(request, remote)
-    }
+    /// Handles one request of this client. `flow` is the progress of its connection.
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, flow: Flow) -> Self::Future;
 }
 
 /// The settings of a port.
@@ -188,15 +177,9 @@ impl Port {
         })
     }
 
-    /// Marks this as the peer port.
-    pub fn for_peers(self) -> Self {
-        Self { endpoint: "peer", ..self }
-    }
-
-    /// Lengthens the timeout of TLS handshakes.
-    #[doc(hidden)]
-    pub fn with_timeouts(self, scale: TimeoutScale) -> Self {
-        Self { scale, ..self }
+    /// Marks this as the peer port, whose TLS handshakes have a timeout that `scale` lengthens.
+    pub fn for_peers(self, scale: TimeoutScale) -> Self {
+        Self { endpoint: "peer", scale, ..self }
     }
 
     /// Returns the bound TCP addresses, in the order of their URLs.
@@ -223,10 +206,8 @@ impl Port {
     ) {
         let ports = self.listeners.into_iter().map(|Listener { socket, accepts, .. }| {
             let shutdown = (stop.clone(), grace_period);
-            let handshake = Arc::new(
-                Handshake::new(self.endpoint, accepts, settings.tls.clone())
-                    .with_timeouts(self.scale),
-            );
+            let handshake =
+                Arc::new(Handshake::new(self.endpoint, accepts, settings.tls.clone(), self.scale));
             let acceptor = (socket, Arc::clone(&connections), handshake);
             tokio::spawn(accept(acceptor, handler.clone(), settings.clone(), shutdown))
         });
@@ -391,7 +372,7 @@ async fn serve_connection(
         let (pending, flow) = (responses.begin(&request), flows.next_request());
         let serving = (request.version() != Version::HTTP_2).then(|| flows.serve_http1());
         let response = match hosts.refusal(&request) {
-            None => Ok(handler.handle_with(request, &remote, flow)),
+            None => Ok(handler.handle(request, &remote, flow)),
             Some(rejection) => Err(rejection),
         };
         async move {

@@ -63,19 +63,8 @@ impl From<DialError> for String {
 }
 
 impl Dialer {
-    /// Like [`open`], from the source address.
-    pub async fn open(&self, url: &Url) -> Result<Stream, String> {
-        Ok(self.dial(url).await?)
-    }
-
-    /// Like [`Self::open`], but distinguishes a refused connection from other failures.
-    pub async fn dial(&self, url: &Url) -> Result<Stream, DialError> {
-        self.dial_with(url, TimeoutScale::default()).await
-    }
-
-    /// Like [`Self::dial`], with longer timeouts.
-    #[doc(hidden)]
-    pub async fn dial_with(&self, url: &Url, scale: TimeoutScale) -> Result<Stream, DialError> {
+    /// Like [`open`], from the source address and with timeouts that `scale` lengthens.
+    pub async fn dial(&self, url: &Url, scale: TimeoutScale) -> Result<Stream, DialError> {
         open_from(self.source, url, self.tls.as_deref(), scale).await
     }
 }
@@ -95,7 +84,7 @@ async fn open_from(
         Stream::Unix(UnixStream::connect(url.address().0).await?)
     } else {
         let stream = connect_tcp(source, url, scale.time(CONNECT_TIMEOUT)).await?;
-        configure_with(&stream, scale)
+        configure(&stream, scale)
             .map_err(|error| format!("cannot configure the socket: {error}"))?;
         Stream::Tcp(stream)
     };
@@ -105,7 +94,8 @@ async fn open_from(
     let tls = tls.ok_or_else(|| "peer TLS is not configured on this member".to_owned())?;
     let limit = scale.time(HANDSHAKE_TIMEOUT);
     let secured = timeout(limit, tls.connect(stream, url.server_name())).await;
-    Ok(secured.map_err(|_| format!("TLS handshake timed out after {limit:?}"))??)
+    let secured = secured.map_err(|_| format!("TLS handshake timed out after {limit:?}"))?;
+    Ok(secured.map_err(|error| error.to_string())?)
 }
 
 /// Tries each of the host's addresses in turn. The DNS lookup has no timeout.
@@ -144,13 +134,7 @@ async fn connect_from(source: Option<IpAddr>, target: SocketAddr) -> io::Result<
 }
 
 /// Disables Nagle's algorithm, and enables keep-alives and a timeout to detect a dead peer.
-pub fn configure(stream: &TcpStream) -> io::Result<()> {
-    configure_with(stream, TimeoutScale::default())
-}
-
-/// Like [`configure`], with longer timeouts.
-#[doc(hidden)]
-pub fn configure_with(stream: &TcpStream, scale: TimeoutScale) -> io::Result<()> {
+pub fn configure(stream: &TcpStream, scale: TimeoutScale) -> io::Result<()> {
     let interval = scale.time(KEEPALIVE);
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);

@@ -30,14 +30,9 @@ impl Client {
         Ok(Self { config: Reloaded::new("TLS certificates", files, load)?, revoked })
     }
 
-    /// Performs the TLS handshake with `host`.
-    pub async fn connect(&self, stream: Stream, host: &str) -> Result<Stream, String> {
-        self.handshake(stream, host).await.map_err(|error| error.to_string())
-    }
-
-    /// Like `connect`. An error of TLS, unlike one of the network, has the kind `InvalidData`.
-    #[doc(hidden)]
-    pub async fn handshake(&self, stream: Stream, host: &str) -> io::Result<Stream> {
+    /// Performs the TLS handshake with `host`. An error of TLS, unlike one of the network, has the
+    /// kind `InvalidData`.
+    pub async fn connect(&self, stream: Stream, host: &str) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             let reason = format!("\"{host}\" is not a valid TLS server name");
             io::Error::new(io::ErrorKind::InvalidData, reason)

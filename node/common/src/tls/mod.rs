@@ -32,7 +32,6 @@ use std::sync::Arc;
 use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::{SupportedCipherSuite, SupportedProtocolVersion, version};
 
-
 /// The TLS options of a port or a client.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Options {

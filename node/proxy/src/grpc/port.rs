@@ -82,7 +82,7 @@ impl HttpPort {
 impl Handler for HttpPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>) -> Self::Future {
+    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>, _: Flow) -> Self::Future {
         let http = Arc::clone(&self.0);
         Box::pin(async move {
             if http.forwards {
@@ -96,18 +96,9 @@ impl Handler for HttpPort {
 impl Handler for ProxyPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
-        self.handle_with(request, remote, Flow::default())
-    }
-
-    fn handle_with(
-        &self,
-        request: Request<Incoming>,
-        remote: &Arc<Remote>,
-        flow: Flow,
-    ) -> Self::Future {
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, flow: Flow) -> Self::Future {
         if !is_grpc(request.headers()) {
-            return self.http.handle(request, remote);
+            return self.http.handle(request, remote, flow);
         }
         let proxy = Arc::clone(&self.proxy);
         // Unary calls are forwarded with their deadline.

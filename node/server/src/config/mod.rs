@@ -324,15 +324,7 @@ pub struct Config {
 }
 
 /// Reads the command line and the environment.
-pub fn read(args: &[OsString]) -> Result<Task, UsageError> {
-    read_with(args, &std::env::vars_os().collect::<Vec<_>>())
-}
-
-/// Like [`read`], with these environment variables.
-pub fn read_with(
-    args: &[OsString],
-    variables: &[(OsString, OsString)],
-) -> Result<Task, UsageError> {
+pub fn read(args: &[OsString], variables: &[(OsString, OsString)]) -> Result<Task, UsageError> {
     let environment =
         |name: &str| variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
     let words = flags::normalize_dashes(args);

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::{Command, FromArgMatches};
 use quorate_reached::fuzz::Fuzz;
 
-use super::{Config, Flags, Task, check, command, file, flag_names, flags, read_with, unused};
+use super::{Config, Flags, Task, check, command, file, flag_names, flags, read, unused};
 
 fn config_from_file(text: &str) -> Result<Config, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -19,10 +19,9 @@ fn config_from_file(text: &str) -> Result<Config, String> {
 fn the_migration_flags_take_effect_beside_a_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "name: m\n").unwrap();
-    let read =
-        |flag: &str| read_with(&["--config-file".into(), file.path().into(), flag.into()], &[]);
-    assert!(matches!(read("--migrate-dry-run"), Ok(Task::CheckMigration(_))));
-    assert!(matches!(read("-migrate-from-etcd"), Ok(Task::Serve(it)) if it.migrate_from_etcd));
+    let task = |flag: &str| read(&["--config-file".into(), file.path().into(), flag.into()], &[]);
+    assert!(matches!(task("--migrate-dry-run"), Ok(Task::CheckMigration(_))));
+    assert!(matches!(task("-migrate-from-etcd"), Ok(Task::Serve(it)) if it.migrate_from_etcd));
 }
 
 #[test]

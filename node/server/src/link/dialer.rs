@@ -36,7 +36,7 @@ impl Dialer {
 
     /// Like [`Self::open`], but distinguishes a refused connection from other failures.
     pub(crate) async fn dial(&self, url: &Url) -> Result<Stream, DialError> {
-        self.tcp.dial_with(url, self.scale()).await
+        self.tcp.dial(url, self.scale()).await
     }
 
     /// Waits for a peer's response. `timeout` suits the default election timeout.

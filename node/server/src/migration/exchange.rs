@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use quorate_common::http::response::unavailable;
 use quorate_common::net::listener::Handler;
 use quorate_common::net::remote::Remote;
+use quorate_common::net::traffic::Flow;
 use quorate_common::url::Url;
 use quorate_core::migration::{Log, Participant, Status};
 use quorate_core::types::NodeId;
@@ -168,7 +169,7 @@ impl Exchange {
 impl Handler for MigrationPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>) -> Self::Future {
+    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>, _: Flow) -> Self::Future {
         let exchange = Arc::clone(&self.0);
         Box::pin(async move { Ok(exchange.respond(request).await.unwrap_or_else(unavailable)) })
     }

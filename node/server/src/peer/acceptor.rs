@@ -194,7 +194,7 @@ pub async fn upgraded(upgrade: OnUpgrade, scale: TimeoutScale) -> Result<(Stream
     let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
     let (stream, rest) = parts.io.into_inner().into_stream();
     if let Some(socket) = stream.tcp() {
-        tcp::configure_with(socket, scale)
+        tcp::configure(socket, scale)
             .map_err(|error| format!("cannot configure the socket: {error}"))?;
     }
     Ok((stream, [&parts.read_buf, &rest[..]].concat().into()))

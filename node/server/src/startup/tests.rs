@@ -47,7 +47,7 @@ const FLIPS: u64 = 4;
 
 fn config(root: &Path) -> Box<Config> {
     let flags = [OsString::from("--data-dir"), root.into()];
-    match config::read(&flags) {
+    match config::read(&flags, &[]) {
         Ok(Task::Serve(config)) => config,
         _ => panic!("these flags start a member"),
     }

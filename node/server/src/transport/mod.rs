@@ -289,22 +289,25 @@ impl ClientPort {
 impl Handler for ClientPort {
     type Future = ResponseFuture;
 
-    fn handle_with(
+    fn handle(
         &self,
         request: Request<Incoming>,
         remote: &Arc<Remote>,
         flow: Flow,
     ) -> ResponseFuture {
-        Self(Arc::clone(&self.0), flow).handle(request, remote)
+        Self(Arc::clone(&self.0), flow).route(request, remote)
     }
+}
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
+impl ClientPort {
+    /// Passes a request to the API that serves its path and content type.
+    fn route(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
         if request.uri().path() == VIEW_PATH && is_grpc(request.headers()) {
             let (member, remote) = (Arc::clone(&self.0.endpoints.member), Arc::clone(remote));
             return ResponseFuture::untracked(Box::pin(view::serve(member, request, remote)));
         }
         if let Some(port) = self.0.starting_port(request.uri().path()) {
-            return ResponseFuture::untracked(port.handle(request, remote));
+            return ResponseFuture::untracked(port.handle(request, remote, self.1.clone()));
         }
         if self.0.apis.v2
             && v2::is_v2_path(request.uri().path())
@@ -362,10 +365,15 @@ impl MetricsPort {
 impl Handler for MetricsPort {
     type Future = ResponseFuture;
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
+    fn handle(
+        &self,
+        request: Request<Incoming>,
+        remote: &Arc<Remote>,
+        flow: Flow,
+    ) -> ResponseFuture {
         let is_health_or_metrics = web::is_monitoring_path(request.uri().path());
         if is_health_or_metrics && let Some(port) = self.0.starting_port(request.uri().path()) {
-            return ResponseFuture::untracked(port.handle(request, remote));
+            return ResponseFuture::untracked(port.handle(request, remote, flow));
         }
         let response: BoxFuture<_, _> = if is_health_or_metrics {
             let endpoints = Arc::clone(&self.0.endpoints);
@@ -417,7 +425,7 @@ impl PeerPort {
 impl Handler for PeerPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, _: Flow) -> Self::Future {
         let (services, connection_id) = (Arc::clone(&self.0), remote.number);
         Box::pin(async move { Ok(services.serve(request, connection_id).await) })
     }

@@ -48,7 +48,7 @@ impl Ports {
                 Port::bind(&config.listen_peer, "--listen-peer-urls").or_kind(ErrorKind::Listen)?
             }
         };
-        let peers = peers.for_peers().with_timeouts(TimeoutScale::new(config.election));
+        let peers = peers.for_peers(TimeoutScale::new(config.election));
         Ok(Self { clients, metrics, peers })
     }
 

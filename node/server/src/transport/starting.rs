@@ -26,6 +26,7 @@ use quorate_common::grpc::protocol::{STREAMS, is_grpc};
 use quorate_common::http::response::{self, unavailable, with_type};
 use quorate_common::net::listener::{Handler, unprocessed};
 use quorate_common::net::remote::Remote;
+use quorate_common::net::traffic::Flow;
 use quorate_common::version;
 use quorate_core::api::etcdserverpb::{ResponseHeader, StatusResponse};
 use quorate_core::startup::{NotReadyResponder, NotReadyResponse};
@@ -77,7 +78,7 @@ impl StartingPort {
 impl Handler for StartingPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, _: Flow) -> Self::Future {
         let (state, remote) = (Arc::clone(&self.0), Arc::clone(remote));
         Box::pin(async move {
             Ok(match state.kind {
