@@ -1,8 +1,11 @@
-//! Reads configuration files, in the text encodings that editors commonly produce.
+//! Reads the files that flags name, and decodes text.
 
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
+
+use encoding_rs::{DecoderResult, UTF_8};
 
 /// The maximum size of a configuration, key, certificate or CRL file.
 const MAX_MIB: u64 = 64;
@@ -29,6 +32,33 @@ pub fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other(format!("the file is larger than {MAX_MIB} MiB")));
     }
     Ok(bytes)
+}
+
+/// Bytes that are not text. It does not contain them, because they may be part of a secret.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MalformedText {
+    /// The line of the first malformed byte, counted from 1.
+    pub line: usize,
+}
+
+impl fmt::Display for MalformedText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: invalid text encoding: convert the text to UTF-8", self.line)
+    }
+}
+
+impl std::error::Error for MalformedText {}
+
+/// Decodes UTF-8, or UTF-16 if a byte-order mark says so. The mark is not part of the text.
+pub fn decode(bytes: &[u8]) -> Result<String, MalformedText> {
+    let mut decoder = UTF_8.new_decoder();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.expect("the input is far below usize::MAX"));
+    match decoder.decode_to_string_without_replacement(bytes, &mut text, true).0 {
+        DecoderResult::InputEmpty => Ok(text),
+        DecoderResult::Malformed(..) => Err(MalformedText { line: text.matches('\n').count() + 1 }),
+        DecoderResult::OutputFull => unreachable!("the capacity is the decoder's own maximum"),
+    }
 }
 
 /// Decodes UTF-8, UTF-16 with a byte-order mark, or a legacy code page. Code pages are read as
@@ -58,3 +88,39 @@ pub fn of_bytes(bytes: &[u8]) -> String {
 
 /// The byte-order mark that some editors put at the start of a file.
 pub const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn a_byte_order_mark_selects_the_encoding() {
+        let text = "Schl\u{fc}ssel\r\n\u{1f511}";
+        for bytes in [
+            text.into(),
+            format!("\u{feff}{text}").into(),
+            utf16(text, u16::to_le_bytes),
+            utf16(text, u16::to_be_bytes),
+        ] {
+            assert_eq!(decode(&bytes).as_deref(), Ok(text));
+        }
+        assert_eq!(decode(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn malformed_bytes_are_an_error_that_names_their_line() {
+        let lone_surrogate = [utf16("a\nb\n", u16::to_le_bytes), vec![0x00, 0xd8]].concat();
+        for (bytes, line) in [
+            (&b"Schl\xfcssel\n"[..], 1),
+            (b"a\r\n\xc3", 2),
+            (b"a valid \xef\xbf\xbd\n\xff", 2),
+            (&lone_surrogate, 3),
+        ] {
+            assert_eq!(decode(bytes), Err(MalformedText { line }));
+        }
+    }
+}
