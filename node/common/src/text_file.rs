@@ -10,17 +10,20 @@ use encoding_rs::{DecoderResult, UTF_8};
 /// The maximum size of a configuration, key, certificate or CRL file.
 const MAX_MIB: u64 = 64;
 
-/// Reads a file that a flag names. The error includes the path, unless that looks like a key.
+/// The length of the shortest private key in base64.
+const MIN_KEY_LEN: usize = 64;
+
+/// Reads a file that a flag names. The error includes the path, unless that could be a key.
 pub fn read(path: &Path) -> Result<Vec<u8>, String> {
     read_limited(path).map_err(|error| {
-        let path = path.to_string_lossy();
-        // In base64, DER starts with "M" and PEM with "LS0t". The shortest key has 64 characters.
-        let is_base64 = path.len() >= 64 && (path.starts_with('M') || path.starts_with("LS0t"));
-        if is_base64 || path.contains("-----BEGIN") {
-            return "expected the path of a file, but got the contents of a key or certificate"
-                .to_owned();
+        let len = path.as_os_str().len();
+        if path.is_relative() && len >= MIN_KEY_LEN {
+            return format!(
+                "cannot read a relative path of {len} bytes, which is not shown because it could \
+                 be a key: {error}; expected the path of a file, not its contents"
+            );
         }
-        format!("cannot read {path}: {error}")
+        format!("cannot read {}: {error}", path.display())
     })
 }
 
@@ -58,31 +61,6 @@ pub fn decode(bytes: &[u8]) -> Result<String, MalformedText> {
         DecoderResult::InputEmpty => Ok(text),
         DecoderResult::Malformed(..) => Err(MalformedText { line: text.matches('\n').count() + 1 }),
         DecoderResult::OutputFull => unreachable!("the capacity is the decoder's own maximum"),
-    }
-}
-
-/// Decodes UTF-8, UTF-16 with a byte-order mark, or a legacy code page. Code pages are read as
-/// Latin-1: they agree on ASCII, and other characters mostly occur in comments.
-pub fn decoded(bytes: &[u8]) -> String {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => of_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => of_utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => of_bytes(rest),
-        _ => of_bytes(bytes),
-    }
-}
-
-/// Decodes UTF-16 in the byte order of `unit`.
-pub fn of_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-    String::from_utf16_lossy(&units)
-}
-
-/// Decodes UTF-8, or else Latin-1.
-pub fn of_bytes(bytes: &[u8]) -> String {
-    match str::from_utf8(bytes) {
-        Ok(text) => text.to_owned(),
-        Err(_) => bytes.iter().map(|byte| char::from(*byte)).collect(),
     }
 }
 

@@ -59,8 +59,8 @@ fn errors_for(value: &str) -> Vec<String> {
 fn a_malformed_key_file_is_explained_but_not_quoted() {
     let key = &Shape::named("plain").key;
     for (text, cause) in [
-        (key.replace('\n', "\\n"), "line breaks are escaped"),
-        (key.replace('\n', " "), "line breaks are missing"),
+        (key.replace('\n', "\\n"), "line 1: invalid PEM: -----BEGIN and its label"),
+        (key.replace('\n', " "), "line 1: invalid PEM: -----END is missing"),
         (key.replacen('\n', "", 1), "five dashes"),
         (key.replacen("\nM", "\n?", 1), "base64"),
         (key[..150].to_owned(), "END is missing"),
@@ -136,22 +136,29 @@ fn pem_files_work_as_people_save_them() {
         }
         run_to_exit(command)
     };
-    let variants: [fn(&str) -> Vec<u8>; 9] = [
+    let accepted: [fn(&str) -> Vec<u8>; 9] = [
         |pem| pem.replace('\n', "\r\n").into(),
         |pem| pem.replace('\n', "\r").into(),
-        |pem| pem.replace('\n', "\t\n\n    ").into(),
-        |pem| pem.replace("-----BEGIN", "\u{feff}-----BEGIN").into(),
-        |pem| pem.replace("-\n-", "--").trim().into(),
+        |pem| pem.replace('\n', "\t\n\n").into(),
+        |pem| pem.replace('\n', "\n  ").replace("  -----", "-----").into(),
         |pem| format!("0 s:CN = NOT ENCRYPTED\n{pem}").into(),
+        |pem| [b"Bag Attributes\n    friendlyName: Schl\xfcssel\n", pem.as_bytes()].concat(),
+        |pem| format!("#{}\n{pem}", pem.replace('\n', "\n#")).into(),
         |pem| pem.replace("PRIVATE", "RSA PRIVATE").into(),
         |pem| pem.replace("PRIVATE", "ECDSA PRIVATE").into(),
-        |pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ];
-    for (index, save) in variants.into_iter().enumerate() {
+    for (index, save) in accepted.into_iter().enumerate() {
         assert_eq!(get(save), (Some(0), String::new()), "variant {index}");
     }
-    let (_, commented_out) = get(|pem| pem.replace("-----BEGIN", "# -----BEGIN").into());
-    assert!(commented_out.contains("contains no certificate"), "{commented_out}");
+    let assert_rejected = |save, cause| {
+        let (code, text) = get(save);
+        assert!(code != Some(0) && text.contains(cause), "{cause}: {text}");
+    };
+    let misplaced = "line 1: invalid PEM: -----BEGIN must start its line";
+    assert_rejected(|pem| format!("  {}", pem.replace('\n', "\n  ")).into(), misplaced);
+    assert_rejected(|pem| pem.replace("-----BEGIN", "\u{feff}-----BEGIN").into(), misplaced);
+    assert_rejected(|pem| pem.replace("-----BEGIN", "# -----BEGIN").into(), "no certificate");
+    assert_rejected(|pem| pem.encode_utf16().flat_map(u16::to_le_bytes).collect(), "in ASCII");
 }
 
 #[test]

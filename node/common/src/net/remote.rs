@@ -36,7 +36,8 @@ impl Remote {
             Stream::Tcp(_) | Stream::Unix(_) => None,
             Stream::Tls(stream) => {
                 let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-                certificates.first().and_then(common_name).filter(|name| !name.is_empty())
+                // A name that is not text belongs to no user.
+                certificates.first().and_then(|it| common_name(it).ok().flatten())
             }
         };
         let (since, version) = (Instant::now(), OnceLock::new());

@@ -55,7 +55,8 @@ pub fn identity(options: &Options) -> Result<Option<CertifiedKey>, String> {
     let Some(pair) = options.outgoing.as_ref().or(options.own.as_ref()) else { return Ok(None) };
     let identity = files::identity(pair)?;
     if let Some(flag) = options.anonymous_unless
-        && let Some(name) = names::common_name(&identity.cert[0]).filter(|name| !name.is_empty())
+        && let Some(name) = names::common_name(&identity.cert[0])
+            .map_err(|error| format!("{}: {error}", pair.certificate.display()))?
     {
         // The first words are etcd's.
         return Err(format!(

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
-use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, SubjectPublicKeyInfoDer,
 };
@@ -13,86 +12,76 @@ use tokio_rustls::rustls::sign::CertifiedKey;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
 use super::names::{IssuerAndSerial, issuer};
+use super::pem::PemFile;
 use super::signatures::KEY_TYPES;
 use super::{Pair, der};
-use crate::text_file;
 
 /// The first byte of a DER file: the SEQUENCE tag.
 const DER: u8 = 0x30;
 
 /// Reads the certificates in a file, in order. Fails if there is none.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let bytes = read(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    match found {
-        Ok(list) if !list.is_empty() => match list.iter().position(|it| der::parse(it).is_err()) {
-            Some(index) => {
-                Err(format!("certificate {} in {} is not valid X.509", index + 1, path.display()))
-            }
-            None => Ok(list),
-        },
-        Ok(_) if X509Certificate::from_der(&bytes).is_ok() => Err(format!(
-            "{} is in DER format, not PEM; convert it: openssl x509 -inform der -in {0} -out \
-             NEW.pem",
-            path.display()
-        )),
-        Ok(_) if bytes.first() == Some(&DER) => Err(format!(
-            "{} is not in PEM format; to convert a PKCS#12 file: openssl pkcs12 -nodes -in {0} \
-             -out NEW.pem",
-            path.display()
-        )),
-        Ok(_) => Err(format!(
-            "{} contains no certificate: expected a -----BEGIN CERTIFICATE----- block",
-            path.display()
-        )),
-        Err(error) => Err(describe_pem_error(path, &bytes, &error)),
+    let file = PemFile::read(path)?;
+    let shown = path.display();
+    let list: Vec<CertificateDer<'static>> = file.blocks().collect::<Result<_, _>>()?;
+    if list.is_empty() {
+        return Err(if X509Certificate::from_der(&file.bytes).is_ok() {
+            format!(
+                "{shown} is in DER format, not PEM; convert it: openssl x509 -inform der -in \
+                 {shown} -out NEW.pem"
+            )
+        } else if file.bytes.first() == Some(&DER) {
+            format!(
+                "{shown} is not in PEM format; to convert a PKCS#12 file: openssl pkcs12 -nodes \
+                 -in {shown} -out NEW.pem"
+            )
+        } else {
+            file.missing("certificate", "CERTIFICATE")
+        });
     }
+    if let Some(index) = list.iter().position(|it| der::parse(it).is_err()) {
+        return Err(format!("certificate {} in {shown} is not valid X.509", index + 1));
+    }
+    // etcd starts with the other blocks of such a file.
+    if let Err(error) = file.check_no_block_is_skipped() {
+        tracing::warn!("ignoring a block: {error}");
+    }
+    Ok(list)
 }
 
 /// Reads a public key or a certificate, and returns the key in DER.
 pub fn public_key(path: &Path) -> Result<Vec<u8>, String> {
-    let bytes = read(path)?;
-    let found = match SubjectPublicKeyInfoDer::from_pem_slice(&bytes) {
-        Ok(key) => Some(key.to_vec()),
-        Err(pem::Error::NoItemsFound) => CertificateDer::from_pem_slice(&bytes)
-            .ok()
-            .and_then(|it| Some(der::parse(&it).ok()?.public_key().raw.to_vec())),
-        Err(error) => return Err(describe_pem_error(path, &bytes, &error)),
-    };
-    found.ok_or_else(|| {
-        format!(
-            "{} contains no public key: expected a -----BEGIN PUBLIC KEY----- block",
-            path.display()
-        )
-    })
+    let file = PemFile::read(path)?;
+    if let Some(key) = file.blocks::<SubjectPublicKeyInfoDer<'_>>().next() {
+        return Ok(key?.to_vec());
+    }
+    let certificate = file.blocks::<CertificateDer<'_>>().next().transpose()?;
+    let key = certificate.and_then(|it| Some(der::parse(&it).ok()?.public_key().raw.to_vec()));
+    key.ok_or_else(|| file.missing("public key", "PUBLIC KEY"))
 }
 
 /// Reads a private key.
 pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let bytes = read(path)?;
+    let file = PemFile::read(path)?;
     let shown = path.display();
-    let text = String::from_utf8_lossy(&bytes);
-    if text.contains("BEGIN ENCRYPTED") || text.contains("4,ENCRYPTED") {
+    if file.contains("BEGIN ENCRYPTED") || file.contains("4,ENCRYPTED") {
         return Err(format!(
             "the key in {shown} is encrypted with a password; decrypt it: openssl pkey -in \
              {shown} -out NEW.key"
         ));
     }
-    match PrivateKeyDer::from_pem_slice(&bytes) {
+    match file.blocks::<PrivateKeyDer<'_>>().next() {
         // As in Go, the contents determine the format, whatever the label says.
-        Ok(key) => PrivateKeyDer::try_from(key.secret_der().to_vec())
+        Some(key) => PrivateKeyDer::try_from(key?.secret_der().to_vec())
             .map_err(|_| format!("the key in {shown} is not in PKCS#8, PKCS#1 or SEC1 format")),
-        Err(_) if PrivateKeyDer::try_from(&bytes[..]).is_ok() => Err(format!(
+        None if PrivateKeyDer::try_from(&file.bytes[..]).is_ok() => Err(format!(
             "{shown} is in DER format, not PEM; convert it: openssl pkey -inform der -in {shown} \
              -out NEW.key"
         )),
-        Err(pem::Error::NoItemsFound) if text.contains("BEGIN CERTIFICATE") => {
+        None if file.contains("BEGIN CERTIFICATE") && !file.contains("PRIVATE KEY") => {
             Err(format!("{shown} contains a certificate, but no private key"))
         }
-        Err(pem::Error::NoItemsFound) => Err(format!(
-            "{shown} contains no private key: expected a -----BEGIN PRIVATE KEY----- block"
-        )),
-        Err(error) => Err(describe_pem_error(path, &bytes, &error)),
+        None => Err(file.missing("private key", "PRIVATE KEY")),
     }
 }
 
@@ -134,20 +123,16 @@ fn parse_crl<'a>(path: &Path, list: &'a [u8]) -> Result<CertificateRevocationLis
 }
 
 /// Reads the CRLs in a PEM or DER file.
-fn revocation_lists(path: &Path) -> Result<Vec<Vec<u8>>, String> {
-    let bytes = read(path)?;
-    let lists: Vec<Vec<u8>> = if bytes.first() == Some(&DER) {
-        vec![bytes]
-    } else {
-        let found = CertificateRevocationListDer::pem_slice_iter(&bytes);
-        let found = found.map(|list| list.map(|list| list.as_ref().to_vec()));
-        found.collect::<Result<_, _>>().map_err(|error| describe_pem_error(path, &bytes, &error))?
-    };
+fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
+    let file = PemFile::read(path)?;
+    if file.bytes.first() == Some(&DER) {
+        return Ok(vec![file.bytes.into()]);
+    }
+    // Without one of the lists, the certificates that it revokes would be accepted.
+    file.check_no_block_is_skipped()?;
+    let lists: Vec<_> = file.blocks().collect::<Result<_, _>>()?;
     if lists.is_empty() {
-        return Err(format!(
-            "{} contains no revocation list: expected a -----BEGIN X509 CRL----- block",
-            path.display()
-        ));
+        return Err(file.missing("revocation list", "X509 CRL"));
     }
     Ok(lists)
 }
@@ -176,44 +161,26 @@ pub fn identity(pair: &Pair) -> Result<CertifiedKey, String> {
     Ok(CertifiedKey::new(chain, key))
 }
 
-/// Reads a file, and normalizes it if it is PEM.
-fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let bytes = text_file::read(path)?;
-    let text = text_file::decoded(&bytes).replace('\u{feff}', "");
-    if !text.contains("-----BEGIN") {
-        return Ok(bytes);
-    }
-    // `cat` joins two markers if the first file has no final newline.
-    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
-    let lines = text.split(['\n', '\r']).map(|line| with_standard_label(line.trim()) + "\n");
-    Ok(lines.collect::<String>().into_bytes())
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Drops the algorithm from a marker such as `-----BEGIN ECDSA PRIVATE KEY-----`.
-fn with_standard_label(line: &str) -> String {
-    match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
-        [marker, algorithm, label @ ("PRIVATE KEY-----" | "PUBLIC KEY-----")]
-            if algorithm != "ENCRYPTED" =>
-        {
-            format!("{marker} {label}")
+    #[test]
+    fn a_revocation_list_is_never_skipped() {
+        let list = "-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----";
+        let read = |text: String| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, text).unwrap();
+            revocation_lists(file.path())
+        };
+        assert_eq!(read(format!("{list}\r\n{list}")).unwrap().len(), 2);
+        for (text, line) in [
+            (format!("\u{feff}{list}\n{list}"), 1),
+            (format!("{list}{list}"), 3),
+            (format!("{list}\n  {list}"), 4),
+        ] {
+            let error = read(text).unwrap_err();
+            assert!(error.contains(&format!("line {line}: invalid PEM")), "{error}");
         }
-        _ => line.to_owned(),
     }
-}
-
-/// Describes a PEM error. The parser's own message quotes the input.
-fn describe_pem_error(path: &Path, bytes: &[u8], error: &pem::Error) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    let reason = match error {
-        _ if text.contains("-----\\") => {
-            r"its line breaks are escaped; replace each \n with a newline"
-        }
-        _ if text.lines().any(|line| line.contains("-----BEGIN") && line.contains("-----END")) => {
-            "its line breaks are missing"
-        }
-        pem::Error::MissingSectionEnd { .. } => "the line with -----END is missing",
-        pem::Error::IllegalSectionStart { .. } => "a -----BEGIN line must end with five dashes",
-        _ => "a block is not valid base64",
-    };
-    format!("{} is not valid PEM: {reason}", path.display())
 }

@@ -19,6 +19,7 @@ pub mod files;
 pub mod flags;
 pub mod generated;
 pub mod names;
+mod pem;
 mod reload;
 pub mod server;
 pub mod signatures;

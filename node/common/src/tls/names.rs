@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use encoding_rs::{UTF_8, UTF_16BE};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
-
-use crate::text_file::{of_bytes, of_utf16};
 
 /// The names that a certificate is valid for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -50,15 +49,26 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 16]>::try_from(bytes).ok().map(|v6| Ipv6Addr::from(v6).into())
 }
 
-/// Returns the subject's common name. If there are several, the last takes precedence, as in etcd.
-pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    let name = parsed.subject().iter_common_name().last()?;
-    match name.attr_value().tag() {
-        Tag::BmpString => Some(of_utf16(name.as_slice(), u16::from_be_bytes)),
-        Tag::TeletexString => Some(of_bytes(name.as_slice())),
-        _ => name.as_str().ok().map(str::to_owned),
+/// A common name whose bytes are not text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MalformedName;
+
+impl fmt::Display for MalformedName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("its common name is not valid Unicode; issue it again with a UTF8String")
     }
+}
+
+/// Returns the subject's common name, unless it is empty. If there are several, the last takes
+/// precedence, as in etcd.
+pub fn common_name(certificate: &CertificateDer<'_>) -> Result<Option<String>, MalformedName> {
+    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return Ok(None) };
+    let Some(name) = parsed.subject().iter_common_name().last() else { return Ok(None) };
+    // The ASN.1 type determines the encoding. etcd reads a TeletexString as UTF-8 too.
+    let encoding = if name.attr_value().tag() == Tag::BmpString { UTF_16BE } else { UTF_8 };
+    let text = encoding.decode_without_bom_handling_and_without_replacement(name.as_slice());
+    let text = text.ok_or(MalformedName)?;
+    Ok((!text.is_empty()).then(|| text.into_owned()))
 }
 
 /// Describes the validity period if the certificate has expired or is not yet valid.
@@ -111,5 +121,38 @@ fn matches_host(pattern: &str, host: &str) -> bool {
             !label.is_empty() && domain.eq_ignore_ascii_case(rest)
         }
         _ => !host.is_empty() && pattern.eq_ignore_ascii_case(host),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair};
+
+    use super::*;
+
+    /// Returns a certificate whose common name has this ASN.1 type and these four bytes.
+    fn certificate(tag: Tag, name: [u8; 4]) -> CertificateDer<'static> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "name");
+        let mut der = params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().to_vec();
+        let subject = der.windows(6).rposition(|it| it == b"\x0c\x04name").unwrap();
+        der[subject] = tag.0 as u8;
+        der[subject + 2..subject + 6].copy_from_slice(&name);
+        der.into()
+    }
+
+    #[test]
+    fn a_common_name_is_decoded_by_its_type_and_never_repaired() {
+        for (tag, bytes, name) in [
+            (Tag::Utf8String, b"j\xc3\xb6e", Ok("j\u{f6}e")),
+            (Tag::TeletexString, b"j\xc3\xb6e", Ok("j\u{f6}e")),
+            (Tag::BmpString, b"\0j\0\xf6", Ok("j\u{f6}")),
+            (Tag::Utf8String, b"\xef\xbb\xbfa", Ok("\u{feff}a")),
+            (Tag::TeletexString, b"j\xf6rg", Err(MalformedName)),
+            (Tag::BmpString, b"\0j\xd8\0", Err(MalformedName)),
+        ] {
+            let expected = name.map(|name| Some(name.to_owned()));
+            assert_eq!(common_name(&certificate(tag, *bytes)), expected, "{tag:?} {bytes:?}");
+        }
     }
 }

@@ -123,7 +123,10 @@ impl Allowed {
         };
         let Self { common_names, hosts } = self;
         if !common_names.is_empty() {
-            let name = common_name(certificate).unwrap_or_default();
+            let name = match common_name(certificate) {
+                Ok(name) => name.unwrap_or_default(),
+                Err(error) => return reject(error.to_string()),
+            };
             if !common_names.contains(&name) {
                 return reject(format!("its common name \"{name}\" is not allowed"));
             }

@@ -119,7 +119,7 @@ fn check_identity(Config { members, .. }: &Config) -> Result<(), String> {
     let is_secure = |text: &String| Url::of_endpoint(text, false).is_ok_and(|url| url.is_secure());
     if (members.is_secure || members.endpoints.iter().any(is_secure))
         && let Some(identity) = client::identity(&members.tls)?
-        && let Some(name) = names::common_name(&identity.cert[0]).filter(|name| !name.is_empty())
+        && let Ok(Some(name)) = names::common_name(&identity.cert[0])
     {
         tracing::warn!(
             "the proxy's client certificate has the common name {name}: if that user exists, \

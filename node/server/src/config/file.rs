@@ -6,7 +6,6 @@
 //!     cert-file: /etc/n1.crt          --> --cert-file=/etc/n1.crt
 //! ```
 //! As in etcd, a file overrides all other flags and variables. Unknown keys are logged and ignored.
-//! Byte order marks, UTF-16, CRLF line endings and tab indentation are accepted.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -14,7 +13,7 @@ use std::path::Path;
 
 use clap::{Arg, Command};
 use quorate_common::command_line::takes_integer;
-use quorate_common::text_file::{self, decoded};
+use quorate_common::text_file;
 
 use super::flags::{did_you_mean, nearest};
 use super::unused::ConfigNotice;
@@ -65,8 +64,9 @@ struct Entry {
 /// Converts a file into command-line arguments for the flags of `command`.
 pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<ConfigNotice>), String> {
     let shown = path.display();
-    let bytes = text_file::read(path)?;
-    let entries = parse(&normalize_text(&bytes)).map_err(|error| format!("{shown}: {error}"))?;
+    let text =
+        text_file::decode(&text_file::read(path)?).map_err(|error| format!("{shown}: {error}"))?;
+    let entries = parse(&text).map_err(|error| format!("{shown}: {error}"))?;
     let (mut args, mut notices, mut mappings) = (Vec::new(), Vec::new(), BTreeSet::new());
     // Ignore `version`, where tools record the version of their own format.
     let find_flag = |name: &str| {
@@ -173,18 +173,6 @@ impl Entry {
         let section = self.section.iter().map(|section| format!("{section}."));
         section.chain([self.key.clone()]).collect()
     }
-}
-
-/// Decodes a file and normalizes its whitespace. YAML forbids tab indentation, so each tab there
-/// becomes two spaces.
-fn normalize_text(bytes: &[u8]) -> String {
-    let unix = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");
-    let lines = unix.lines().map(|line| {
-        let text = line.trim_start_matches(['\t', ' ']);
-        let indent = line[..line.len() - text.len()].replace('\t', "  ");
-        format!("{indent}{}\n", text.replace('\t', " "))
-    });
-    lines.collect()
 }
 
 /// Returns all keys in order. As in etcd, only the first document is read.
@@ -320,23 +308,36 @@ mod tests {
     }
 
     #[test]
-    fn encoding_line_endings_and_tabs_do_not_matter() {
+    fn encodings_and_whitespace_that_etcd_accepts_do_not_matter() {
         let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(bytes).collect()
         };
-        let latin1 = CLEAN.replace("comment", "Schl\u{fc}ssel");
-        let latin1: Vec<u8> = latin1.chars().map(|letter| letter as u8).collect();
+        let expected = words(CLEAN).unwrap();
         for bytes in [
-            CLEAN.as_bytes().to_vec(),
             format!("\u{feff}{CLEAN}").into_bytes(),
             CLEAN.replace('\n', "\r\n").into_bytes(),
-            CLEAN.replace("\n  ", "\n\t").into_bytes(),
+            CLEAN.replace('\n', "\r").into_bytes(),
+            CLEAN.replace('\n', "\t\n").into_bytes(),
             CLEAN.replace(": ", ":\t").into_bytes(),
             utf16(CLEAN, u16::to_le_bytes),
             utf16(CLEAN, u16::to_be_bytes),
-            latin1,
         ] {
-            assert_eq!(flags(&normalize_text(&bytes)), flags(CLEAN));
+            assert_eq!(words(bytes).as_ref(), Ok(&expected));
+        }
+    }
+
+    #[test]
+    fn malformed_bytes_and_tab_indentation_are_errors() {
+        let error = words(b"name: a\ndiscovery-password: hunter\xfc\n").unwrap_err();
+        assert!(error.contains(": line 2: invalid text encoding"), "{error}");
+        assert!(!error.contains("hunter"), "{error}");
+        for text in [
+            "peer-transport-security:\n\tauto-tls: true\n",
+            "name: a\n\tdata-dir: b\n",
+            "client-transport-security:\r\n\tclient-cert-auth: true\r\n\tauto-tls: true\r\n",
+        ] {
+            let error = words(text).unwrap_err();
+            assert!(error.contains(": line 2: invalid YAML"), "{error}");
         }
     }
 
@@ -357,7 +358,7 @@ mod tests {
         assert_eq!(suggestion("colour: red"), None);
     }
 
-    fn words(text: &str) -> Result<(Vec<OsString>, usize), String> {
+    fn words(text: impl AsRef<[u8]>) -> Result<(Vec<OsString>, usize), String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
         read(file.path(), &super::super::command()).map(|(args, notices)| (args, notices.len()))
