@@ -2,11 +2,12 @@
 
 use quorate_core::api::etcdserverpb::RangeRequest;
 use rcgen::{DnType, DnValue};
+use tonic::Code;
 
 use crate::common::etcd::free_address;
 use crate::common::front::ProxyProcess;
 use crate::common::tls::{LOCAL, QUORATE, TestCa, members, params, secure};
-use crate::common::{Client, Server, http_post, quorate, run_to_exit, wait};
+use crate::common::{Client, Server, http_get, http_post, quorate, run_to_exit, wait};
 
 const ADD_ROOT: [&str; 2] = ["user add root:pw", "user grant-role root root"];
 
@@ -80,6 +81,14 @@ async fn a_renewed_certificate_cannot_give_a_proxy_a_user() {
     let client = Client::connect(&proxy.url()).await;
     assert_eq!(client.get("k").await.unwrap_err().message(), "etcdserver: user name is empty");
     ca.issue_as("proxy", params("root", &[]));
+    // After a failed call, the proxy discards its channel. It must keep its certificate, and log why
+    // its next dial fails.
+    server.kill();
+    for _ in 0..2 {
+        assert_eq!(client.get("k").await.unwrap_err().code(), Code::Unavailable);
+    }
+    assert!(proxy.log().contains("cannot reach a member: Connection refused"), "{}", proxy.log());
+    server.run();
     wait("the proxy to reject its new certificate", || {
         // The proxy checks its files only when it connects, and at most once a second.
         server.kill();
@@ -88,6 +97,8 @@ async fn a_renewed_certificate_cannot_give_a_proxy_a_user() {
         assert_ne!(code, Some(0), "{text}");
         proxy.log().contains("Common Name (root)").then_some(())
     });
+    assert_eq!(client.get("k").await.unwrap_err().message(), "etcdserver: user name is empty");
+    assert_eq!(http_get(&proxy.url(), "/metrics").0, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

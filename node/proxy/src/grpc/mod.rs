@@ -18,6 +18,7 @@ mod lease;
 mod metrics;
 mod port;
 mod shared_streams;
+mod targets;
 mod upstream;
 mod watch;
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
-use quorate_client::client::{dial_target, endpoint};
+use quorate_client::client::endpoint;
 use quorate_client::connector::{Connector, LastTlsError, Watched};
 use quorate_client::credentials::require_leader;
 use quorate_client::failure::Failure;
@@ -34,6 +34,7 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use super::bytes::RawCodec;
 use super::failures::{classify, client_status, is_timeout, unreachable};
+use super::targets::Targets;
 use crate::clock::{Clock, ticks};
 
 /// Headers that describe the client's connection, and are not forwarded.
@@ -66,6 +67,8 @@ pub struct Upstream {
     has_abandoned_call: Notify,
     /// The last member that responded while it was the current one.
     serving: watch::Sender<Option<Arc<str>>>,
+    grpc_targets: Targets,
+    http_targets: Targets,
     settings: Settings,
     limits: MessageLimits,
     clock: Clock,
@@ -84,6 +87,8 @@ pub struct MessageLimits {
 struct Dials {
     /// When a dial to each member last failed.
     failed_at: BTreeMap<Arc<str>, Instant>,
+    /// Why the last dial to each member failed, if it did.
+    reasons: BTreeMap<Arc<str>, String>,
     /// The current dial. It outlives its caller: otherwise an unresponsive member would never be
     /// marked as failed if all clients time out first.
     in_flight: Option<(Arc<str>, Dial)>,
@@ -122,10 +127,6 @@ impl Upstream {
         pause: Duration,
         clock: Clock,
     ) -> Result<Self, String> {
-        for address in &settings.endpoints {
-            dial_target(address, &settings, b"h2")
-                .map_err(|reason| format!("--endpoints: {}", reason.into_text()))?;
-        }
         let endpoints = settings.endpoints.iter().map(|address| Endpoint::new(address)).collect();
         let endpoints = Endpoints::new(endpoints, ticks(pause), u64::from(std::process::id()));
         Ok(Self {
@@ -134,6 +135,8 @@ impl Upstream {
             dialling: tokio::sync::Mutex::default(),
             has_abandoned_call: Notify::new(),
             serving: watch::Sender::new(None),
+            grpc_targets: Targets::new(&settings, b"h2")?,
+            http_targets: Targets::new(&settings, b"http/1.1")?,
             settings,
             limits,
             clock,
@@ -152,8 +155,7 @@ impl Upstream {
             let Some(address) = lock(&self.endpoints).next_sticky(&tried) else {
                 return Err(reason);
             };
-            let target =
-                dial_target(&address, &self.settings, b"http/1.1").map_err(Failure::into_text)?;
+            let target = self.http_targets.get(&address)?;
             let connector = Connector::new(target, LastTlsError::default());
             reason = match timeout(self.settings.dial_timeout, connector.connect()).await {
                 Ok(Ok(stream)) => return Ok((address, stream)),
@@ -374,7 +376,7 @@ impl Upstream {
                 let (ended, address) = (dial.await, Arc::clone(address));
                 dials.in_flight = None;
                 // Joining fails only at shutdown.
-                self.record_dial(address, ended.ok()?, &mut dials.failed_at);
+                self.record_dial(address, ended.ok()?, &mut dials);
             }
             // Skip members whose dial failed while this call waited, but not those that only
             // rejected other calls.
@@ -396,22 +398,28 @@ impl Upstream {
         &self,
         address: Arc<str>,
         (dialled, at): (DialResult, Instant),
-        failed_at: &mut BTreeMap<Arc<str>, Instant>,
+        dials: &mut Dials,
     ) {
         match dialled {
             Ok(channel) => {
+                dials.reasons.remove(&address);
                 lock(&self.channels).insert(Arc::clone(&address), channel);
                 if lock(&self.endpoints).worked(&address) {
                     tracing::info!(address = &*address, "reconnected to a member");
                 }
             }
             Err(reason) => {
-                if lock(&self.endpoints).failed(&address, self.clock.now()) {
+                // A failed call may have marked the member already, without knowing this reason.
+                let was_healthy = lock(&self.endpoints).failed(&address, self.clock.now());
+                if was_healthy || dials.reasons.get(&address) != Some(&reason) {
                     tracing::warn!(address = &*address, "cannot reach a member: {reason}");
                 }
                 let listed = self.endpoints();
-                failed_at.retain(|known, _| listed.iter().any(|it| it.address == *known));
-                failed_at.insert(address, at);
+                let is_listed = |known: &Arc<str>| listed.iter().any(|it| it.address == *known);
+                dials.failed_at.retain(|known, _| is_listed(known));
+                dials.reasons.retain(|known, _| is_listed(known));
+                dials.failed_at.insert(Arc::clone(&address), at);
+                dials.reasons.insert(address, reason);
             }
         }
     }
@@ -431,11 +439,13 @@ impl Upstream {
     }
 
     fn dial(&self, address: &str) -> impl Future<Output = DialResult> + use<> {
-        let prepared = dial_target(address, &self.settings, b"h2")
-            .and_then(|target| Ok((endpoint(address, &target, &self.settings)?, target)));
+        let prepared = self.grpc_targets.get(address).and_then(|target| {
+            let endpoint = endpoint(address, &target, &self.settings);
+            Ok((endpoint.map_err(Failure::into_text)?, target))
+        });
         let read_timeout = (self.endpoints().len() > 1).then_some(self.settings.dial_timeout);
         async move {
-            let (endpoint, target) = prepared.map_err(Failure::into_text)?;
+            let (endpoint, target) = prepared?;
             let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
             let reason = LastTlsError::default();
             let connector = Connector::new(target, reason.clone());
