@@ -9,8 +9,8 @@ use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Write};
 use std::process::ExitCode;
 
-use quorate_checks::examine_all;
-use quorate_checks::explain::explain_any;
+use quorate_checks::check;
+use quorate_checks::explain::explain;
 use quorate_checks::history::History;
 use quorate_checks::lease::Bounds;
 use quorate_checks::linearizable::{Budget, Verdict, wgl};
@@ -30,12 +30,12 @@ fn main() -> ExitCode {
         Err(error) => return fail(&format!("{file}: {error}")),
     };
     if search {
-        let verdict = wgl::judge(&history, Budget::default());
+        let verdict = wgl::check(&history, Budget::default());
         return print_result(format_args!("{verdict}\n"), exit_code(&verdict));
     }
-    match examine_all(&history, Bounds::default()) {
-        Ok(report) => print_result(format_args!("{report}\n"), exit_code(&report.report.order)),
-        Err(finding) => print_result(explain_any(&history, &finding), ExitCode::from(1)),
+    match check(&history, Bounds::default()) {
+        Ok(report) => print_result(format_args!("{report}\n"), exit_code(&report.order)),
+        Err(violation) => print_result(explain(&history, &violation), ExitCode::from(1)),
     }
 }
 

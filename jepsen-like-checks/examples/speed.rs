@@ -10,6 +10,7 @@
 
 use std::time::Instant;
 
+use quorate_checks::linearizable::guided::Passes;
 use quorate_checks::linearizable::{Budget, guided};
 
 #[path = "../tests/checks/generate.rs"]
@@ -54,7 +55,11 @@ fn measure(name: &str, shape: Shape, seed: u64) {
     println!("history generated; peak memory: {} MiB", peak_memory_mib().unwrap_or(0));
     for _ in 0..3 {
         let (start, before) = (Instant::now(), cpu_seconds());
-        let verdict = guided::judge(&history, Budget::default());
+        let verdict = guided::check(
+            &history,
+            Budget::default(),
+            Passes::for_size(history.operations().len()),
+        );
         let seconds = start.elapsed().as_secs_f64();
         let busy = cpu_seconds().zip(before).map_or(seconds, |(after, before)| after - before);
         let speed = history.operations().len() as f64 / seconds;

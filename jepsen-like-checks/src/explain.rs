@@ -2,7 +2,7 @@
 //! contradict each other, and a timeline with a column per client.
 //!
 //! ```text
-//! It cannot be: a read returned stale data.
+//! Violation: a read returned stale data.
 //!
 //!   (A) client 1 sent at 10 us: put "a" = "x"; response at 20 us: wrote revision 2 [operation 1].
 //!   (B) client 2 sent at 30 us: get "a"; response at 40 us: nothing, at revision 1 [operation 2].
@@ -23,7 +23,7 @@ use std::fmt;
 
 use crate::history::{History, Micros};
 use crate::lease::{self, Bounds};
-use crate::linearizable::{Rejection, Verdict};
+use crate::linearizable;
 use crate::{lock, watch};
 
 mod facts;
@@ -36,61 +36,38 @@ use facts::Facts;
 use rows::Topic;
 use table::Table;
 
-/// A violation found by the linearizability, watch or lease checker.
+/// A violation found by one of the checkers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Finding {
+#[non_exhaustive]
+pub enum Violation {
     /// No order of the operations is consistent with the responses.
-    Order(Box<Rejection>),
+    Order(Box<linearizable::Fault>),
     /// A watch broke a guarantee.
     Watch(Box<watch::Fault>),
     /// A lease violated a rule, checked with these timing bounds.
     Lease(Box<lease::Fault>, Bounds),
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Order(rejection) => rejection.fmt(f),
-            Self::Watch(fault) => fault.fmt(f),
-            Self::Lease(fault, _) => fault.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Finding {}
-
-/// A violation found by any checker. [`Finding`] is exhaustive, so it cannot gain variants.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum AnyFinding {
-    /// A linearizability, watch or lease violation.
-    Finding(Finding),
-    /// A lock violation.
+    /// A lock violated a rule.
     Lock(Box<lock::Fault>),
 }
 
-impl fmt::Display for AnyFinding {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Finding(finding) => finding.fmt(f),
+            Self::Order(fault) => fault.fmt(f),
+            Self::Watch(fault) => fault.fmt(f),
+            Self::Lease(fault, _) => fault.fmt(f),
             Self::Lock(fault) => fault.fmt(f),
         }
     }
 }
 
-impl std::error::Error for AnyFinding {}
-
-impl From<Finding> for AnyFinding {
-    fn from(finding: Finding) -> Self {
-        Self::Finding(finding)
-    }
-}
+impl std::error::Error for Violation {}
 
 /// A violation with its context. `Display` prints a multi-line report.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Explanation<F = Finding> {
+pub struct Explanation {
     /// The violation as it appears in the shortest failing prefix.
-    pub finding: F,
+    pub violation: Violation,
     /// The time at which the prefix ends.
     pub until: Micros,
     /// The number of operations and watches in the prefix, and in the whole history.
@@ -101,56 +78,21 @@ pub struct Explanation<F = Finding> {
 
 /// Explains a violation that was found in `history`.
 #[must_use]
-pub fn explain(history: &History, finding: &Finding) -> Explanation {
-    let (prefix, until, finding) = prefix::shortest(history, finding, recheck);
-    let facts = facts::of_finding(&prefix, &finding);
-    let table = rows::table(&prefix, Topic::of(&prefix, &finding));
-    Explanation { finding, until, kept: (size(&prefix), size(history)), facts, table }
-}
-
-/// Like [`explain`], but accepts a violation from any checker.
-#[must_use]
-pub fn explain_any(history: &History, finding: &AnyFinding) -> Explanation<AnyFinding> {
-    match finding {
-        AnyFinding::Finding(finding) => {
-            let Explanation { finding, until, kept, facts, table } = explain(history, finding);
-            Explanation { finding: finding.into(), until, kept, facts, table }
-        }
-        AnyFinding::Lock(fault) => {
-            let (prefix, until, fault) =
-                prefix::shortest(history, fault, |history, _| lock::check(history).err());
-            let facts = facts::of_lock_fault(&prefix, &fault);
-            let table = rows::table(&prefix, Topic::of_lock(&fault));
-            let kept = (size(&prefix), size(history));
-            Explanation { finding: AnyFinding::Lock(fault), until, kept, facts, table }
-        }
-    }
+pub fn explain(history: &History, violation: &Violation) -> Explanation {
+    let (prefix, until, violation) = prefix::shortest(history, violation);
+    let facts = facts::of_violation(&prefix, &violation);
+    let table = rows::table(&prefix, Topic::of(&prefix, &violation));
+    Explanation { violation, until, kept: (size(&prefix), size(history)), facts, table }
 }
 
 fn size(history: &History) -> usize {
     history.operations().len() + history.watches().len()
 }
 
-/// Runs the checker that produced `finding` on another history.
-fn recheck(history: &History, finding: &Finding) -> Option<Finding> {
-    match finding {
-        Finding::Order(_) => match crate::judge(history) {
-            Verdict::Illegal(rejection) => Some(Finding::Order(rejection)),
-            Verdict::Linearizable(_) | Verdict::Unknown(_) => None,
-        },
-        Finding::Watch(_) => watch::check(history).err().map(Finding::Watch),
-        Finding::Lease(_, bounds) => {
-            let fault = lease::check(history, *bounds).err();
-            fault.map(|fault| Finding::Lease(fault, *bounds))
-        }
-    }
-}
-
-impl<F> fmt::Display for Explanation<F> {
+impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (kept, total) = self.kept;
-        // Programs written against 0.1.0 match this prefix (tests/released).
-        writeln!(f, "It cannot be: {}.", self.facts.title)?;
+        writeln!(f, "Violation: {}.", self.facts.title)?;
         writeln!(f)?;
         for (mark, fact) in ["A", "B"].iter().zip(&self.facts.facts) {
             writeln!(f, "  ({mark}) {fact}.")?;

@@ -13,7 +13,7 @@
 //! An operation has one of three outcomes:
 //!
 //! - `Ok`: the response is recorded, and checked against the specification.
-//! - `Refused`: the store rejected the request, and guarantees that it had no effect.
+//! - `Rejected`: the store rejected the request, and guarantees that it had no effect.
 //! - `Unknown`: after a timeout or connection failure, the request may take effect once, at any
 //!   time after its invocation, or never. Recording this as a failure causes false positives.
 //!
@@ -49,7 +49,7 @@ mod watch;
 pub use bytes::ByteString;
 pub use check::Malformed;
 pub use exchange::Exchange;
-pub use json::{Kind, LINE_LIMIT, NoLock, Problem, ReadError, Reader, Writer};
+pub use json::{Kind, LINE_LIMIT, Problem, ReadError, Reader, Writer};
 pub use lease::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -58,7 +58,7 @@ pub use lease::{
 pub use lock::HeldLock;
 pub use message::{
     CompactRequest, CompactResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue, Lease,
-    PutRequest, PutResponse, RangeRequest, RangeResponse, Refusal, Request, Response, Revision,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, Rejection, Request, Response, Revision,
 };
 pub use range::KeyRange;
 pub use record::{Healthy, LeaseEnd, Record, Revealed};
@@ -114,11 +114,11 @@ pub enum Outcome {
         response: Response,
     },
     /// The store rejected the request, which had no effect and never will.
-    Refused {
+    Rejected {
         /// When the error reached the client.
         returned: Micros,
         /// The error.
-        refusal: Refusal,
+        rejection: Rejection,
     },
     /// Indeterminate: there was no response, or an error that guarantees nothing. The request may
     /// take effect once, at any later time, or never.
@@ -133,7 +133,7 @@ impl Operation {
     #[must_use]
     pub fn returned(&self) -> Option<Micros> {
         match &self.outcome {
-            Outcome::Ok { returned, .. } | Outcome::Refused { returned, .. } => Some(*returned),
+            Outcome::Ok { returned, .. } | Outcome::Rejected { returned, .. } => Some(*returned),
             Outcome::Unknown { .. } => None,
         }
     }
@@ -143,7 +143,7 @@ impl Operation {
     pub fn response(&self) -> Option<&Response> {
         match &self.outcome {
             Outcome::Ok { response, .. } => Some(response),
-            Outcome::Refused { .. } | Outcome::Unknown { .. } => None,
+            Outcome::Rejected { .. } | Outcome::Unknown { .. } => None,
         }
     }
 }
@@ -184,6 +184,7 @@ impl History {
                 Record::LeaseEnd(end) => history.lease_ends.push(end),
                 Record::Healthy(span) => history.healthy.push(span),
                 Record::Revealed(revealed) => history.revealed.push(revealed),
+                Record::Lock(lock) => history.locks.push(lock),
             }
         }
         Ok(history)
@@ -225,19 +226,13 @@ impl History {
         &self.locks
     }
 
-    /// Replaces the history's locks.
-    #[must_use]
-    pub fn with_locks(self, locks: Vec<HeldLock>) -> Self {
-        Self { locks, ..self }
-    }
-
     /// Consumes the history and returns its operations.
     #[must_use]
     pub fn into_operations(self) -> Vec<Operation> {
         self.operations
     }
 
-    /// Consumes the history and returns its records. These do not include [`History::locks`].
+    /// Consumes the history and returns its records.
     #[must_use]
     pub fn into_records(self) -> Vec<Record> {
         let mut records: Vec<Record> = self.operations.into_iter().map(Record::Operation).collect();
@@ -245,6 +240,7 @@ impl History {
         records.extend(self.lease_ends.into_iter().map(Record::LeaseEnd));
         records.extend(self.healthy.into_iter().map(Record::Healthy));
         records.extend(self.revealed.into_iter().map(Record::Revealed));
+        records.extend(self.locks.into_iter().map(Record::Lock));
         records
     }
 }
@@ -273,7 +269,8 @@ impl SeenIds {
             | Record::Watch(_)
             | Record::Revealed(_)
             | Record::LeaseEnd(_)
-            | Record::Healthy(_) => Ok(()),
+            | Record::Healthy(_)
+            | Record::Lock(_) => Ok(()),
         }
     }
 }

@@ -22,9 +22,8 @@
 //!
 //! # Choosing a checker
 //!
-//! * [`examine_all`] checks linearizability, watches, leases and locks, and reports how much it
-//!   checked. [`examine`] omits locks.
-//! * [`judge`] checks session guarantees (`revision`), and then runs the [guided
+//! * [`check`] checks linearizability, watches, leases and locks, and reports how much it checked.
+//! * [`linearizable::check`] checks session guarantees (`revision`), and then runs the [guided
 //!   checker](linearizable::guided). That derives the order from the revisions in the responses, and
 //!   checks a million operations in about a second.
 //! * [`linearizable::wgl`] is an independent cross-check. It searches for an order by backtracking,
@@ -41,16 +40,17 @@
 //! of the history, and describes it in text and a timeline.
 //!
 //! ```
-//! use quorate_checks::{history::History, judge, linearizable::Verdict};
+//! use quorate_checks::history::History;
+//! use quorate_checks::linearizable::{Verdict, check};
 //!
 //! let text = r#"{"format":"quorate-history","version":2}
 //! {"op":1,"client":1,"invoked":10,"returned":20,"request":{"put":{"key":"a","value":"x"}},"outcome":{"ok":{"put":{"revision":2}}}}
 //! {"op":2,"client":2,"invoked":30,"returned":40,"request":{"range":{"key":"a"}},"outcome":{"ok":{"range":{"revision":1,"count":0}}}}
 //! "#;
 //! let history = History::read(text.as_bytes()).expect("a history");
-//! let Verdict::Illegal(rejection) = judge(&history) else { panic!("2 must see what 1 put") };
+//! let Verdict::Illegal(fault) = check(&history) else { panic!("2 must see what 1 put") };
 //! assert_eq!(
-//!     rejection.to_string(),
+//!     fault.to_string(),
 //!     "operation 2 (client 2: range \"a\", 30 to 40 us, revision 1) was invoked after operation 1 \
 //!      (client 1: put \"a\", 10 to 20 us, revision 2) had returned, but read an older \
 //!      revision",
@@ -71,22 +71,14 @@ pub mod revision;
 mod suffix_min;
 pub mod watch;
 
-use explain::{AnyFinding, Finding};
+use explain::Violation;
 use history::History;
 use lease::Bounds;
-use linearizable::{Budget, Verdict, guided};
-
-/// Checks session guarantees and then linearizability.
-#[must_use]
-pub fn judge(history: &History) -> Verdict {
-    match revision::sessions(history) {
-        Ok(_) => guided::judge(history, Budget::default()),
-        Err(rejection) => Verdict::Illegal(rejection),
-    }
-}
+use linearizable::Verdict;
 
 /// The results of the checkers for a history in which they found no violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Report {
     /// The linearizability verdict: linearizable or unknown.
     pub order: Verdict,
@@ -94,30 +86,17 @@ pub struct Report {
     pub watches: watch::Counters,
     /// Statistics of the lease checker.
     pub leases: lease::Counters,
-}
-
-impl std::fmt::Display for Report {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}\n{}\n{}", self.order, self.watches, self.leases)
-    }
-}
-
-/// A [`Report`] plus the results of the other checkers. `Report` is exhaustive, so it cannot gain
-/// fields.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct FullReport {
-    /// The results for linearizability, watches and leases.
-    pub report: Report,
     /// Statistics of the lock checker.
     pub locks: lock::Counters,
 }
 
-impl std::fmt::Display for FullReport {
+impl std::fmt::Display for Report {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { report, locks } = self;
-        write!(f, "{report}")?;
-        if locks.locks > 0 { write!(f, "\n{locks}") } else { Ok(()) }
+        write!(f, "{}\n{}\n{}", self.order, self.watches, self.leases)?;
+        if self.locks.locks > 0 {
+            write!(f, "\n{}", self.locks)?;
+        }
+        Ok(())
     }
 }
 
@@ -125,22 +104,13 @@ impl std::fmt::Display for FullReport {
 ///
 /// # Errors
 /// Returns the first violation found.
-pub fn examine_all(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
-    let report = examine(history, bounds)?;
-    let locks = lock::check(history).map_err(AnyFinding::Lock)?;
-    Ok(FullReport { report, locks })
-}
-
-/// Checks linearizability, watches and leases.
-///
-/// # Errors
-/// Returns the first violation found.
-pub fn examine(history: &History, bounds: Bounds) -> Result<Report, Finding> {
-    let order = match judge(history) {
-        Verdict::Illegal(rejection) => return Err(Finding::Order(rejection)),
+pub fn check(history: &History, bounds: Bounds) -> Result<Report, Violation> {
+    let order = match linearizable::check(history) {
+        Verdict::Illegal(fault) => return Err(Violation::Order(fault)),
         order @ (Verdict::Linearizable(_) | Verdict::Unknown(_)) => order,
     };
-    let watches = watch::check(history).map_err(Finding::Watch)?;
-    let leases = lease::check(history, bounds).map_err(|fault| Finding::Lease(fault, bounds))?;
-    Ok(Report { order, watches, leases })
+    let watches = watch::check(history).map_err(Violation::Watch)?;
+    let leases = lease::check(history, bounds).map_err(|fault| Violation::Lease(fault, bounds))?;
+    let locks = lock::check(history).map_err(Violation::Lock)?;
+    Ok(Report { order, watches, leases, locks })
 }

@@ -19,13 +19,13 @@
 use std::collections::BTreeMap;
 
 use crate::history::{History, Micros, OpNumber, Operation, Response, Revision};
-use crate::linearizable::{OrderFault, Rejection, Scope, Witness};
+use crate::linearizable::{Fault, OrderFault, Scope, Witness};
 
 /// Checks each client's operations. Returns the number of responses compared with an earlier one.
 ///
 /// # Errors
 /// A client saw the revision decrease.
-pub fn sessions(history: &History) -> Result<usize, Box<Rejection>> {
+pub fn sessions(history: &History) -> Result<usize, Box<Fault>> {
     let mut clients: BTreeMap<_, Vec<&Operation>> = BTreeMap::new();
     for operation in history.operations() {
         clients.entry(operation.client).or_default().push(operation);
@@ -38,7 +38,7 @@ pub fn sessions(history: &History) -> Result<usize, Box<Rejection>> {
 ///
 /// # Errors
 /// The store's revision decreased.
-pub fn real_time(history: &History) -> Result<usize, Box<Rejection>> {
+pub fn real_time(history: &History) -> Result<usize, Box<Fault>> {
     let operations: Vec<&Operation> = history.operations().iter().collect();
     sweep(&operations, Scope::RealTime)
 }
@@ -48,7 +48,7 @@ pub fn real_time(history: &History) -> Result<usize, Box<Rejection>> {
 ///
 /// # Errors
 /// An endpoint's revision decreased.
-pub fn endpoints(history: &History) -> Result<usize, Box<Rejection>> {
+pub fn endpoints(history: &History) -> Result<usize, Box<Fault>> {
     let mut endpoints: BTreeMap<_, Vec<&Operation>> = BTreeMap::new();
     for operation in history.operations() {
         if let Some(endpoint) = &operation.endpoint {
@@ -66,7 +66,7 @@ struct Completed<'h> {
 }
 
 /// Compares each operation with the highest revision that had returned before its invocation.
-fn sweep(operations: &[&Operation], scope: Scope) -> Result<usize, Box<Rejection>> {
+fn sweep(operations: &[&Operation], scope: Scope) -> Result<usize, Box<Fault>> {
     let mut by_invocation: Vec<Completed<'_>> =
         operations.iter().filter_map(|op| as_completed(op)).collect();
     let mut by_return: Vec<&Completed<'_>> = Vec::with_capacity(by_invocation.len());

@@ -1,9 +1,9 @@
 //! Describes a violation as two facts and the reason why they contradict each other.
 
-use super::{Finding, phrases};
+use super::{Violation, phrases};
 use crate::history::{History, KeyRange, OpNumber, Operation, Outcome, Request, TxnOperation};
-use crate::linearizable::{ContentFault, OrderFault, Rejection, Witness};
-use crate::watch::{Evidence, Fault, Guarantee};
+use crate::linearizable::{ContentFault, Fault, OrderFault, Witness};
+use crate::watch::{self, Evidence, Guarantee};
 use crate::{lease, lock};
 
 /// The text of an explanation.
@@ -20,20 +20,21 @@ fn facts(title: &str, facts: &[String], reason: &str) -> Facts {
 }
 
 /// Describes a violation. It must have been found in `history`.
-pub(super) fn of_finding(history: &History, finding: &Finding) -> Facts {
-    match finding {
-        Finding::Order(rejection) => of_rejection(history, rejection),
-        Finding::Watch(fault) => of_watch(history, fault),
-        Finding::Lease(fault, _) => of_lease(history, fault),
+pub(super) fn of_violation(history: &History, violation: &Violation) -> Facts {
+    match violation {
+        Violation::Order(fault) => of_order_violation(history, fault),
+        Violation::Watch(fault) => of_watch(history, fault),
+        Violation::Lease(fault, _) => of_lease(history, fault),
+        Violation::Lock(fault) => of_lock_fault(history, fault),
     }
 }
 
-fn of_rejection(history: &History, rejection: &Rejection) -> Facts {
-    match rejection {
-        Rejection::Order(fault) => of_order(history, fault),
-        Rejection::Content(fault) => of_content(history, fault),
-        Rejection::NoPlacement(unseen, closest) => {
-            let closest = of_rejection(history, closest);
+fn of_order_violation(history: &History, fault: &Fault) -> Facts {
+    match fault {
+        Fault::Order(fault) => of_order(history, fault),
+        Fault::Content(fault) => of_content(history, fault),
+        Fault::NoPlacement(unseen, closest) => {
+            let closest = of_order_violation(history, closest);
             let reason = format!(
                 "{}. {unseen} indeterminate writes or lease expirations may have taken effect in \
                  between. Every ordering of them contradicts a response; this is the conflict in \
@@ -42,7 +43,7 @@ fn of_rejection(history: &History, rejection: &Rejection) -> Facts {
             );
             Facts { reason, ..closest }
         }
-        Rejection::NoOrder { required, placed, stuck } => facts(
+        Fault::NoOrder { required, placed, stuck } => facts(
             "no linearization is consistent with all responses",
             &[describe_witness(history, stuck)],
             &format!(
@@ -187,7 +188,7 @@ fn of_order(history: &History, fault: &OrderFault) -> Facts {
             &[describe(one), describe(other)],
             "Each revision is created by exactly one write",
         ),
-        OrderFault::UnjustRefusal { earlier, read } => facts(
+        OrderFault::UnjustRejection { earlier, read } => facts(
             "an existing revision was rejected as a future revision",
             &[describe(earlier), describe(read)],
             "(A) had observed that revision before (B) started",
@@ -203,7 +204,7 @@ fn of_order(history: &History, fault: &OrderFault) -> Facts {
             "After (A), reads below its compaction revision must fail",
         ),
         OrderFault::RevisionOutOfRange(op, _)
-        | OrderFault::MustBeRefused(op, _)
+        | OrderFault::MustBeRejected(op, _)
         | OrderFault::NobodyWrote(_, op)
         | OrderFault::WrongShape(op)
         | OrderFault::WrongGrant(op, ..)
@@ -228,8 +229,8 @@ fn of_content(history: &History, fault: &ContentFault) -> Facts {
     facts("a response does not match the state of the keyspace", &list, &reason)
 }
 
-fn of_watch(history: &History, fault: &Fault) -> Facts {
-    let Fault { guarantee, watch, message, at, evidence, what } = fault;
+fn of_watch(history: &History, fault: &watch::Fault) -> Facts {
+    let watch::Fault { guarantee, watch, message, at, evidence, what } = fault;
     let (title, reason) = describe_guarantee(*guarantee);
     let shown = format!("watch {} (response {message}, at {} us) received {what}", watch.0, at.0);
     let other = |number, index: usize| {
@@ -333,7 +334,7 @@ fn of_lease(history: &History, fault: &lease::Fault) -> Facts {
 }
 
 /// Describes a lock violation. It must have been found in `history`.
-pub(super) fn of_lock_fault(history: &History, fault: &lock::Fault) -> Facts {
+fn of_lock_fault(history: &History, fault: &lock::Fault) -> Facts {
     let title = match fault.rule {
         lock::Rule::OneHolder => "a lock was granted to a client that could not hold it",
         lock::Rule::Fenced => "a former lock holder's write succeeded",

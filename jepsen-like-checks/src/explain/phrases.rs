@@ -79,7 +79,7 @@ fn format_compare(compare: &Compare) -> String {
 pub(super) fn format_outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok { response, .. } => format_response(response),
-        Outcome::Refused { refusal, .. } => format!("rejected: {}", refusal.message),
+        Outcome::Rejected { rejection, .. } => format!("rejected: {}", rejection.message),
         Outcome::Unknown { why } => format!("outcome unknown ({why})"),
     }
 }

@@ -7,22 +7,21 @@
 //! client 3                    |  [--- put ---]  omitted
 //! ```
 
+use super::Violation;
 use crate::history::{History, Micros, Operation, Outcome, Record, Watch, WatchEnd};
+use crate::linearizable::{self, Verdict};
+use crate::{lease, lock, watch};
 
-/// Returns the shortest prefix in which `recheck` finds a violation, its end time, and that
+/// Returns the shortest prefix in which the same checker finds a violation, its end time, and that
 /// violation. Falls back to the whole history, because the checker may give up on shorter ones.
-pub(super) fn shortest<F: Clone>(
-    history: &History,
-    finding: &F,
-    recheck: impl Fn(&History, &F) -> Option<F>,
-) -> (History, Micros, F) {
+pub(super) fn shortest(history: &History, violation: &Violation) -> (History, Micros, Violation) {
     let times = cut_points(history);
     let (mut low, mut high) = (0, times.len());
     let mut best = None;
     while low < high {
         let middle = low.midpoint(high);
         let prefix = truncate(history, times[middle]);
-        match recheck(&prefix, finding) {
+        match recheck(&prefix, violation) {
             Some(found) => {
                 best = Some((prefix, times[middle], found));
                 high = middle;
@@ -31,7 +30,23 @@ pub(super) fn shortest<F: Clone>(
         }
     }
     let end = times.last().copied().unwrap_or(Micros(0));
-    best.unwrap_or_else(|| (history.clone(), end, finding.clone()))
+    best.unwrap_or_else(|| (history.clone(), end, violation.clone()))
+}
+
+/// Runs the checker that produced `violation` on another history.
+fn recheck(history: &History, violation: &Violation) -> Option<Violation> {
+    match violation {
+        Violation::Order(_) => match linearizable::check(history) {
+            Verdict::Illegal(fault) => Some(Violation::Order(fault)),
+            Verdict::Linearizable(_) | Verdict::Unknown(_) => None,
+        },
+        Violation::Watch(_) => watch::check(history).err().map(Violation::Watch),
+        Violation::Lease(_, bounds) => {
+            let fault = lease::check(history, *bounds).err();
+            fault.map(|fault| Violation::Lease(fault, *bounds))
+        }
+        Violation::Lock(_) => lock::check(history).err().map(Violation::Lock),
+    }
 }
 
 /// Returns the sorted times of all responses, watch messages, lease expirations and lock
@@ -61,8 +76,8 @@ fn truncate(history: &History, at: Micros) -> History {
     records.extend(history.healthy().iter().copied().map(Record::Healthy));
     records.extend(history.revealed().iter().cloned().map(Record::Revealed));
     let locks = history.locks().iter().filter(|lock| lock.returned <= at);
-    let prefix = History::of(records).expect("a prefix of a valid history is valid");
-    prefix.with_locks(locks.cloned().collect())
+    records.extend(locks.cloned().map(Record::Lock));
+    History::of(records).expect("a prefix of a valid history is valid")
 }
 
 fn truncate_operation(operation: &Operation, until: Micros) -> Operation {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Finding;
+use super::Violation;
 use super::table::{Row, Table};
 use super::{facts, phrases};
 use crate::history::{
@@ -14,7 +14,6 @@ use crate::history::{
     WatchNumber,
 };
 use crate::linearizable::Witness;
-use crate::lock;
 use crate::watch::Evidence;
 
 const MAX_OPERATIONS: usize = 16;
@@ -118,30 +117,35 @@ fn lay_out(rows: Vec<(Micros, u8, Column, String, Option<char>)>, hidden: usize)
 
 impl Topic {
     /// Returns the topic of a violation, which must have been found in `history`.
-    pub(super) fn of(history: &History, finding: &Finding) -> Self {
+    pub(super) fn of(history: &History, violation: &Violation) -> Self {
         let mut topic = Self::default();
-        match finding {
-            Finding::Order(rejection) => {
-                let mut witnesses = rejection.witnesses();
+        match violation {
+            Violation::Order(fault) => {
+                let mut witnesses = fault.witnesses();
                 // A content violation lists the incorrect response first, but the facts list it
                 // last.
-                if rejection.content().is_some() {
+                if fault.content().is_some() {
                     witnesses.reverse();
                 }
                 topic.mark_witnesses(&witnesses);
-                if let (Some(fault), 1) = (rejection.content(), witnesses.len()) {
-                    let writer = facts::last_writer(history, fault);
+                if let (Some(content), 1) = (fault.content(), witnesses.len()) {
+                    let writer = facts::last_writer(history, content);
                     if let Some(writer) = writer {
                         topic.operations.values_mut().for_each(|mark| *mark = 'B');
                         topic.operations.insert(writer, 'A');
                     }
                 }
             }
-            Finding::Lease(fault, _) => {
+            Violation::Lease(fault, _) => {
                 topic.mark_witnesses(&[&fault.earlier, &fault.later]);
                 topic.leases.insert(fault.lease);
             }
-            Finding::Watch(fault) => {
+            Violation::Lock(fault) => {
+                topic.mark_witnesses(&[&fault.earlier, &fault.later]);
+                topic.leases.insert(fault.lock.lease);
+                topic.locks.insert(fault.lock.name().to_vec());
+            }
+            Violation::Watch(fault) => {
                 topic.watches.insert(fault.watch);
                 topic.messages.insert((fault.watch, fault.message), 'A');
                 match fault.evidence {
@@ -167,15 +171,6 @@ impl Topic {
                 );
             }
         }
-        topic
-    }
-
-    /// Returns the topic of a lock violation.
-    pub(super) fn of_lock(fault: &lock::Fault) -> Self {
-        let mut topic = Self::default();
-        topic.mark_witnesses(&[&fault.earlier, &fault.later]);
-        topic.leases.insert(fault.lock.lease);
-        topic.locks.insert(fault.lock.name().to_vec());
         topic
     }
 

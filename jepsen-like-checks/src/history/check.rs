@@ -91,7 +91,7 @@ pub(super) fn record(record: &Record) -> Result<(), Malformed> {
     match record {
         Record::Operation(operation) => self::operation(operation),
         Record::Watch(watch) => self::watch(watch),
-        Record::LeaseEnd(_) => Ok(()),
+        Record::LeaseEnd(_) | Record::Lock(_) => Ok(()),
         Record::Healthy(span) if span.until < span.from => {
             Err(Malformed::EndsBeforeItBegins(span.from, span.until))
         }

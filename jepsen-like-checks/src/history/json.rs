@@ -27,14 +27,14 @@ use std::io::{self, BufRead, Read, Write};
 
 use serde::{Deserialize, Serialize};
 
-use super::{HeldLock, History, Operation, Record, Watch};
+use super::{History, Record};
 
 mod line;
 mod problem;
 
 pub use line::Kind;
-use line::{Content, Fact, Line, LockLine, WatchLine};
-pub use problem::{NoLock, Problem, ReadError};
+use line::{Fact, Line, WatchLine};
+pub use problem::{Problem, ReadError};
 
 /// The reader's default limit on the length of a line, in bytes.
 pub const LINE_LIMIT: usize = 64 << 20;
@@ -68,42 +68,19 @@ impl<W: Write> Writer<W> {
         Ok(Self { output })
     }
 
-    /// Appends one operation.
-    ///
-    /// # Errors
-    /// The output fails.
-    pub fn write(&mut self, operation: &Operation) -> io::Result<()> {
-        self.line(&Line::from(operation))
-    }
-
-    /// Appends one watch.
-    ///
-    /// # Errors
-    /// The output fails.
-    pub fn write_watch(&mut self, watch: &Watch) -> io::Result<()> {
-        self.line(&WatchLine::from(watch))
-    }
-
     /// Appends a record of any kind.
     ///
     /// # Errors
     /// The output fails.
-    pub fn write_record(&mut self, record: &Record) -> io::Result<()> {
+    pub fn write(&mut self, record: &Record) -> io::Result<()> {
         match record {
-            Record::Operation(operation) => self.write(operation),
-            Record::Watch(watch) => self.write_watch(watch),
+            Record::Operation(operation) => self.line(&Line::from(operation)),
+            Record::Watch(watch) => self.line(&WatchLine::from(watch)),
             Record::LeaseEnd(end) => self.line(&Fact::LeaseEnd(Cow::Borrowed(end))),
             Record::Healthy(healthy) => self.line(&Fact::Healthy(Cow::Borrowed(healthy))),
             Record::Revealed(revealed) => self.line(&Fact::Revealed(Cow::Borrowed(revealed))),
+            Record::Lock(lock) => self.line(&Fact::Lock(Cow::Borrowed(lock))),
         }
-    }
-
-    /// Appends a lock.
-    ///
-    /// # Errors
-    /// The output fails.
-    pub fn write_lock(&mut self, lock: &HeldLock) -> io::Result<()> {
-        self.line(&LockLine { lock: Cow::Borrowed(lock) })
     }
 
     fn line(&mut self, line: &impl Serialize) -> io::Result<()> {
@@ -121,8 +98,7 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// Iterates over the records of a history, and stops at the first error. Locks are not records, so
-/// they are collected for [`Reader::history`].
+/// Iterates over the records of a history, and stops at the first error.
 #[derive(Debug)]
 pub struct Reader<R> {
     input: R,
@@ -131,7 +107,6 @@ pub struct Reader<R> {
     line: u64,
     buffer: Vec<u8>,
     failed: bool,
-    locks: Vec<HeldLock>,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -148,8 +123,7 @@ impl<R: BufRead> Reader<R> {
     /// # Errors
     /// The same as for `new`.
     pub fn with_line_limit(input: R, limit: usize) -> Result<Self, ReadError> {
-        let mut reader =
-            Self { input, limit, line: 0, buffer: Vec::new(), failed: false, locks: Vec::new() };
+        let mut reader = Self { input, limit, line: 0, buffer: Vec::new(), failed: false };
         reader.header().map_err(|problem| ReadError { line: 1, problem })?;
         Ok(reader)
     }
@@ -164,11 +138,10 @@ impl<R: BufRead> Reader<R> {
             records.push(record?);
             lines.push(self.line);
         }
-        let history = History::of(records).map_err(|(index, malformed)| ReadError {
+        History::of(records).map_err(|(index, malformed)| ReadError {
             line: lines[index],
             problem: Problem::Malformed(malformed),
-        })?;
-        Ok(history.with_locks(self.locks))
+        })
     }
 
     fn header(&mut self) -> Result<(), Problem> {
@@ -192,12 +165,8 @@ impl<R: BufRead> Reader<R> {
             if !self.advance()? {
                 return Ok(None);
             }
-            if self.buffer.trim_ascii().is_empty() {
-                continue;
-            }
-            match line::read(&self.buffer)? {
-                Content::Record(record) => break record,
-                Content::Lock(lock) => self.locks.push(lock),
+            if !self.buffer.trim_ascii().is_empty() {
+                break line::read(&self.buffer)?;
             }
         };
         super::check::record(&record).map_err(Problem::Malformed)?;
@@ -253,8 +222,12 @@ impl History {
     /// The output fails.
     pub fn write<W: Write>(&self, output: W) -> io::Result<W> {
         let mut writer = Writer::new(output)?;
-        self.operations().iter().try_for_each(|operation| writer.write(operation))?;
-        self.watches().iter().try_for_each(|watch| writer.write_watch(watch))?;
+        for operation in self.operations() {
+            writer.line(&Line::from(operation))?;
+        }
+        for watch in self.watches() {
+            writer.line(&WatchLine::from(watch))?;
+        }
         for end in self.lease_ends() {
             writer.line(&Fact::LeaseEnd(Cow::Borrowed(end)))?;
         }
@@ -264,7 +237,9 @@ impl History {
         for revealed in self.revealed() {
             writer.line(&Fact::Revealed(Cow::Borrowed(revealed)))?;
         }
-        self.locks().iter().try_for_each(|lock| writer.write_lock(lock))?;
+        for lock in self.locks() {
+            writer.line(&Fact::Lock(Cow::Borrowed(lock)))?;
+        }
         writer.finish()
     }
 }

@@ -215,7 +215,7 @@ pub struct CompactRequest {
 /// The error with which the store rejected a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Refusal {
+pub struct Rejection {
     /// The gRPC code, by name or number.
     pub code: String,
     /// The exact error message.

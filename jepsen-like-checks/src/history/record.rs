@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::message::Lease;
 use super::watch::{Watch, WatchEvent};
-use super::{Micros, Operation, Revision};
+use super::{HeldLock, Micros, Operation, Revision};
 
 /// One line of a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +29,8 @@ pub enum Record {
     Healthy(Healthy),
     /// What a revision changed.
     Revealed(Revealed),
+    /// A lock that a client acquired.
+    Lock(HeldLock),
 }
 
 /// A lease expiration, as opposed to a revocation by a client.

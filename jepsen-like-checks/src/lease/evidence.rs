@@ -15,7 +15,7 @@ use crate::history::{
     Exchange, History, Lease, LeaseEnd, Micros, Operation, Outcome, Request, Response, Revision,
 };
 use crate::linearizable::Witness;
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 
 /// An operation or recorded expiration that reveals something about a lease.
 pub(super) struct Statement<'h> {
@@ -194,7 +194,7 @@ fn add_grant<'h>(all: &mut BTreeMap<Lease, Evidence<'h>>, operation: &'h Operati
     let (lease, ttl) = match (&operation.outcome, operation.response()) {
         (_, Some(Response::LeaseGrant(response))) => (Some(response.lease), response.ttl),
         (Outcome::Unknown { .. }, _) => (request.lease, request.ttl),
-        (Outcome::Ok { .. } | Outcome::Refused { .. }, _) => (None, 0),
+        (Outcome::Ok { .. } | Outcome::Rejected { .. }, _) => (None, 0),
     };
     let Some(lease) = lease else { return };
     let evidence = all.entry(lease).or_default();
@@ -244,9 +244,9 @@ impl<'h> Evidence<'h> {
     fn add(&mut self, operation: &'h Operation) {
         match &operation.outcome {
             Outcome::Ok { .. } => self.add_successful(operation),
-            Outcome::Refused { refusal, .. } => match Refused::of(&refusal.message) {
-                Some(Refused::LeaseExists) => self.alive.push(statement(operation, 0)),
-                Some(Refused::LeaseNotFound) => self.removals.push(statement(operation, 0)),
+            Outcome::Rejected { rejection, .. } => match RejectReason::of(&rejection.message) {
+                Some(RejectReason::LeaseExists) => self.alive.push(statement(operation, 0)),
+                Some(RejectReason::LeaseNotFound) => self.removals.push(statement(operation, 0)),
                 Some(_) | None => {}
             },
             Outcome::Unknown { .. } => match &operation.request {

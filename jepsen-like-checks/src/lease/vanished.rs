@@ -116,6 +116,6 @@ fn writes(operation: &Operation) -> impl Iterator<Item = Write<'_>> {
     let puts = operation.request.puts().filter(|put| !put.ignore_lease);
     let puts = puts.map(|put| (KeyRange::One(&put.key), put.lease));
     let deletes = operation.request.deletes().map(|delete| (delete.keys(), None));
-    let is_rejected = matches!(operation.outcome, Outcome::Refused { .. });
+    let is_rejected = matches!(operation.outcome, Outcome::Rejected { .. });
     puts.chain(deletes).filter(move |_| !is_rejected)
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::rejection::{ContentFault, Flaw, OrderFault, Rejection, Scope, Witness};
+use super::fault::{ContentFault, Fault, Flaw, OrderFault, Scope, Witness};
 use crate::history::{ClientId, KeyValue, Micros, OpNumber, Revision};
 
 impl fmt::Display for Witness {
@@ -25,7 +25,7 @@ impl fmt::Display for Witness {
     }
 }
 
-impl fmt::Display for Rejection {
+impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Order(fault) => fault.fmt(f),
@@ -52,10 +52,10 @@ impl fmt::Display for OrderFault {
                 "{op}: revisions start at 1 and increase with each write, so the revision of this \
                  response must be at least {min}",
             ),
-            Self::MustBeRefused(op, reason) => {
+            Self::MustBeRejected(op, reason) => {
                 write!(f, "{op} succeeded, but must be rejected in every state: {reason}")
             }
-            Self::UnjustRefusal { earlier, read } => write!(
+            Self::UnjustRejection { earlier, read } => write!(
                 f,
                 "{read} was rejected for a future revision, but {earlier} had already returned",
             ),
@@ -135,7 +135,7 @@ impl fmt::Display for Flaw {
             Self::NeverWritten(kv) => {
                 write!(f, "it returned {}, which was never written", Kv(kv))
             }
-            Self::RefusedWriteSeen(kv, rejected) => {
+            Self::RejectedWriteSeen(kv, rejected) => {
                 write!(f, "it returned {}, whose only source is a rejected put: {rejected}", Kv(kv))
             }
             Self::LostWrite(write, shown) => {

@@ -30,7 +30,7 @@
 //! - `conflict.rs`, `backjumping.rs`: decide how far to backtrack.
 //! - `passes.rs`, `fast_map.rs`: parallelism and fast hashing.
 
-use super::{Budget, Counters, Rejection, Undecided, Verdict};
+use super::{Budget, Counters, Fault, Undecided, Verdict};
 use crate::history::History;
 
 mod backjumping;
@@ -68,22 +68,17 @@ use watched::Watched;
 
 pub use passes::Passes;
 
-/// Checks that a history is linearizable, using its revisions to order the writes.
+/// Checks that a history is linearizable, using its revisions to order the writes. The verdict does
+/// not depend on `passes`.
 #[must_use]
-pub fn judge(history: &History, budget: Budget) -> Verdict {
-    judge_with(history, budget, Passes::for_size(history.operations().len()))
-}
-
-/// Like `judge`, with control over parallelism. The verdict does not depend on `passes`.
-#[must_use]
-pub fn judge_with(history: &History, budget: Budget, passes: Passes) -> Verdict {
+pub fn check(history: &History, budget: Budget, passes: Passes) -> Verdict {
     match decide(history, budget, passes) {
         Ok(verdict) => verdict,
-        Err(rejection) => Verdict::Illegal(rejection),
+        Err(fault) => Verdict::Illegal(fault),
     }
 }
 
-fn decide(history: &History, budget: Budget, passes: Passes) -> Result<Verdict, Box<Rejection>> {
+fn decide(history: &History, budget: Budget, passes: Passes) -> Result<Verdict, Box<Fault>> {
     let index = HistoryIndex::new(history, passes)?;
     let order = order::check(&index)?;
     let check_errors = || {
@@ -104,7 +99,7 @@ fn decide(history: &History, budget: Budget, passes: Passes) -> Result<Verdict, 
         SearchResult::Disagreed { closest, tried: false } => Err(closest),
         SearchResult::Disagreed { closest, tried: true } => {
             let unseen = index.indeterminate_writes.len() + index.known_leases.granted.len();
-            Err(Box::new(Rejection::NoPlacement(unseen, closest)))
+            Err(Box::new(Fault::NoPlacement(unseen, closest)))
         }
         SearchResult::BudgetExhausted => Ok(Verdict::Unknown(Undecided::Steps(budget.steps))),
     }

@@ -13,7 +13,7 @@ use crate::history::{
     History, Lease, LeaseGrantRequest, Micros, Operation, Outcome, Request, Response, TxnOperation,
     TxnRequest, TxnResult,
 };
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 
 /// The leases of a history, by where they may come from.
 #[derive(Debug, Default)]
@@ -51,9 +51,9 @@ impl KnownLeases {
 
     /// Like the free function of the same name, but ignores "lease not found" for leases that the
     /// history does not record.
-    pub(super) fn informative_error(&self, operation: &Operation) -> Option<Refused> {
+    pub(super) fn informative_error(&self, operation: &Operation) -> Option<RejectReason> {
         let reason = informative_error(operation)?;
-        if reason != Refused::LeaseNotFound || self.always_alive.is_empty() {
+        if reason != RejectReason::LeaseNotFound || self.always_alive.is_empty() {
             return Some(reason);
         }
         let unrecorded =
@@ -67,7 +67,7 @@ pub(super) fn granted_by(operation: &Operation) -> Option<Lease> {
     match (&operation.request, &operation.outcome) {
         (_, Outcome::Ok { response: Response::LeaseGrant(response), .. }) => Some(response.lease),
         (Request::LeaseGrant(request), Outcome::Unknown { .. }) => request.lease,
-        (_, Outcome::Ok { .. } | Outcome::Refused { .. } | Outcome::Unknown { .. }) => None,
+        (_, Outcome::Ok { .. } | Outcome::Rejected { .. } | Outcome::Unknown { .. }) => None,
     }
 }
 

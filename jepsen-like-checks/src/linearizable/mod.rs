@@ -15,15 +15,25 @@
 use std::fmt;
 
 mod display;
+mod fault;
 pub mod guided;
 mod known_leases;
-mod rejection;
 pub mod wgl;
 
-pub use rejection::{ContentFault, Flaw, OrderFault, Rejection, Scope, Witness};
+pub use fault::{ContentFault, Fault, Flaw, OrderFault, Scope, Witness};
+
+/// Checks session guarantees and then linearizability.
+#[must_use]
+pub fn check(history: &History) -> Verdict {
+    let passes = guided::Passes::for_size(history.operations().len());
+    match crate::revision::sessions(history) {
+        Ok(_) => guided::check(history, Budget::default(), passes),
+        Err(fault) => Verdict::Illegal(fault),
+    }
+}
 
 use crate::history::{History, Operation, Outcome, Request, Response, changed};
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 
 /// The result of a linearizability check.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,7 +41,7 @@ pub enum Verdict {
     /// Some order is consistent with all responses.
     Linearizable(Counters),
     /// No order is consistent with all responses.
-    Illegal(Box<Rejection>),
+    Illegal(Box<Fault>),
     /// The checker gave up. The history may or may not be linearizable.
     Unknown(Undecided),
 }
@@ -78,7 +88,7 @@ pub struct Counters {
     /// Successful lease grants and revocations.
     pub leases: usize,
     /// Rejected operations.
-    pub refused: usize,
+    pub rejected: usize,
     /// Operations of unknown outcome.
     pub unknown: usize,
     /// Indeterminate writes and lease expirations that took effect in the order found.
@@ -101,7 +111,7 @@ impl Counters {
     /// Returns the counter for an operation's kind. Also increments `txns` for a transaction.
     fn counter(&mut self, operation: &Operation) -> Option<&mut usize> {
         let response = match &operation.outcome {
-            Outcome::Refused { .. } => return Some(&mut self.refused),
+            Outcome::Rejected { .. } => return Some(&mut self.rejected),
             Outcome::Unknown { .. } => return Some(&mut self.unknown),
             Outcome::Ok { response, .. } => response,
         };
@@ -127,29 +137,31 @@ impl Counters {
 
 /// Returns the error of a rejected operation, if it reveals the state of the store. Other errors
 /// are independent of the state, or ambiguous.
-fn informative_error(operation: &Operation) -> Option<Refused> {
-    let Outcome::Refused { refusal, .. } = &operation.outcome else { return None };
-    let reason = Refused::of(&refusal.message)?;
+fn informative_error(operation: &Operation) -> Option<RejectReason> {
+    let Outcome::Rejected { rejection, .. } = &operation.outcome else { return None };
+    let reason = RejectReason::of(&rejection.message)?;
     let is_informative = match &operation.request {
         Request::Range(range) => {
-            let is_too_early = reason == Refused::FutureRevision && range.revision.is_some();
-            !range.serializable && (is_too_early || reason == Refused::Compacted)
+            let is_too_early = reason == RejectReason::FutureRevision && range.revision.is_some();
+            !range.serializable && (is_too_early || reason == RejectReason::Compacted)
         }
-        Request::Compact(_) => matches!(reason, Refused::FutureRevision | Refused::Compacted),
+        Request::Compact(_) => {
+            matches!(reason, RejectReason::FutureRevision | RejectReason::Compacted)
+        }
         Request::Put(put) => match reason {
-            Refused::LeaseNotFound => put.lease.is_some(),
-            Refused::KeyNotFound => put.ignore_value || put.ignore_lease,
-            Refused::EmptyKey
-            | Refused::FutureRevision
-            | Refused::Compacted
-            | Refused::ValueProvided
-            | Refused::LeaseProvided
-            | Refused::LeaseExists
-            | Refused::TtlTooLarge
-            | Refused::DuplicateKey => false,
+            RejectReason::LeaseNotFound => put.lease.is_some(),
+            RejectReason::KeyNotFound => put.ignore_value || put.ignore_lease,
+            RejectReason::EmptyKey
+            | RejectReason::FutureRevision
+            | RejectReason::Compacted
+            | RejectReason::ValueProvided
+            | RejectReason::LeaseProvided
+            | RejectReason::LeaseExists
+            | RejectReason::TtlTooLarge
+            | RejectReason::DuplicateKey => false,
         },
-        Request::LeaseGrant(grant) => reason == Refused::LeaseExists && grant.lease.is_some(),
-        Request::LeaseRevoke(_) => reason == Refused::LeaseNotFound,
+        Request::LeaseGrant(grant) => reason == RejectReason::LeaseExists && grant.lease.is_some(),
+        Request::LeaseRevoke(_) => reason == RejectReason::LeaseNotFound,
         Request::DeleteRange(_)
         | Request::Txn(_)
         | Request::LeaseKeepAlive(_)
@@ -163,7 +175,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Linearizable(counters) => write!(f, "linearizable: {counters}"),
-            Self::Illegal(rejection) => write!(f, "illegal: {rejection}"),
+            Self::Illegal(fault) => write!(f, "illegal: {fault}"),
             Self::Unknown(why) => write!(f, "unknown: {why}"),
         }
     }
@@ -194,7 +206,7 @@ impl fmt::Display for Counters {
             self.txns,
             self.compactions,
             self.leases,
-            self.refused,
+            self.rejected,
             self.unknown,
             self.took_effect,
             self.steps,

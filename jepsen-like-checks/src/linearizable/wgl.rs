@@ -32,7 +32,7 @@
 use std::collections::HashSet;
 
 use super::known_leases::KnownLeases;
-use super::{Budget, Counters, Rejection, Undecided, Verdict, Witness, informative_error};
+use super::{Budget, Counters, Fault, Undecided, Verdict, Witness, informative_error};
 use crate::history::{
     History, LeaseGrantRequest, Micros, Operation, Outcome, Request, Response, Revision,
 };
@@ -44,7 +44,7 @@ use pending::{Entry, Event, Pending};
 
 /// Checks that a history is linearizable by searching for an order.
 #[must_use]
-pub fn judge(history: &History, budget: Budget) -> Verdict {
+pub fn check(history: &History, budget: Budget) -> Verdict {
     let known_leases = KnownLeases::of(history);
     let recorded = history.lease_ends().iter().filter_map(|end| {
         let entry = |_| Entry {
@@ -76,7 +76,7 @@ fn entry<'h>(known_leases: &KnownLeases, operation: &'h Operation) -> Option<Ent
     let (event, invoked) = (Event::Operation(operation), operation.invoked);
     let returned = match (&operation.request, &operation.outcome) {
         (_, Outcome::Ok { returned, .. }) => Some(*returned),
-        (_, Outcome::Refused { returned, .. }) => {
+        (_, Outcome::Rejected { returned, .. }) => {
             known_leases.informative_error(operation)?;
             Some(*returned)
         }
@@ -177,7 +177,7 @@ impl<'h> Search<'h> {
         Some(entry)
     }
 
-    fn stuck(&self) -> Rejection {
+    fn stuck(&self) -> Fault {
         let (placed, entry) = self.deepest.expect("a search that failed got stuck somewhere");
         let stuck = match self.pending.event(entry) {
             Event::Operation(operation) => Witness::from(operation),
@@ -186,7 +186,7 @@ impl<'h> Search<'h> {
                 unreachable!("only what must be placed gets stuck")
             }
         };
-        Rejection::NoOrder { required: self.pending.required(), placed, stuck }
+        Fault::NoOrder { required: self.pending.required(), placed, stuck }
     }
 
     fn counters(&self, history: &History) -> Counters {
@@ -245,9 +245,9 @@ fn apply_operation(state: &State, operation: &Operation) -> Option<State> {
             let (after, expected) = state.step(request).ok()?;
             (expected == *response).then_some(after)
         }
-        Outcome::Refused { .. } => {
+        Outcome::Rejected { .. } => {
             let reason = informative_error(operation)?;
-            state.refuses(request, reason).then(|| state.clone())
+            state.rejects(request, reason).then(|| state.clone())
         }
         Outcome::Unknown { .. } => {
             let (after, _) = state.step(request).ok()?;

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// An error with which a store must reject a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refused {
+pub enum RejectReason {
     /// A key of length zero.
     EmptyKey,
     /// A read above the current revision, or a compaction there.
@@ -29,7 +29,7 @@ pub enum Refused {
     DuplicateKey,
 }
 
-impl Refused {
+impl RejectReason {
     /// Returns etcd's error message.
     #[must_use]
     pub fn text(self) -> &'static str {
@@ -50,23 +50,23 @@ impl Refused {
     /// Parses one of etcd's error messages.
     #[must_use]
     pub fn of(text: &str) -> Option<Self> {
-        const ALL: [Refused; 10] = [
-            Refused::EmptyKey,
-            Refused::FutureRevision,
-            Refused::Compacted,
-            Refused::KeyNotFound,
-            Refused::ValueProvided,
-            Refused::LeaseProvided,
-            Refused::LeaseNotFound,
-            Refused::LeaseExists,
-            Refused::TtlTooLarge,
-            Refused::DuplicateKey,
+        const ALL: [RejectReason; 10] = [
+            RejectReason::EmptyKey,
+            RejectReason::FutureRevision,
+            RejectReason::Compacted,
+            RejectReason::KeyNotFound,
+            RejectReason::ValueProvided,
+            RejectReason::LeaseProvided,
+            RejectReason::LeaseNotFound,
+            RejectReason::LeaseExists,
+            RejectReason::TtlTooLarge,
+            RejectReason::DuplicateKey,
         ];
         ALL.into_iter().find(|reason| reason.text() == text)
     }
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for RejectReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.text())
     }

@@ -31,7 +31,7 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync as Map;
 
 use super::digest;
-pub use super::error::Refused;
+pub use super::error::RejectReason;
 use crate::history::{
     ByteString, CompactRequest, CompactResponse, DeleteRangeRequest, DeleteRangeResponse,
     EventKind, KeyRange, KeyValue, Lease, PutRequest, PutResponse, RangeRequest, RangeResponse,
@@ -105,7 +105,7 @@ impl State {
     ///
     /// # Errors
     /// Returns the error with which a store must reject the request.
-    pub fn step(&self, request: &Request) -> Result<(Self, Response), Refused> {
+    pub fn step(&self, request: &Request) -> Result<(Self, Response), RejectReason> {
         match request {
             Request::Put(put) => {
                 check_put(put)?;
@@ -158,7 +158,7 @@ impl State {
         &self,
         applied: Revision,
         request: &Request,
-    ) -> Option<Result<Response, Refused>> {
+    ) -> Option<Result<Response, RejectReason>> {
         if applied < Revision(1) || applied > self.revision {
             return None;
         }
@@ -185,9 +185,9 @@ impl State {
     /// Whether `reason` is a valid error for the request. If several errors apply, a store may
     /// return any of them.
     #[must_use]
-    pub fn refuses(&self, request: &Request, reason: Refused) -> bool {
+    pub fn rejects(&self, request: &Request, reason: RejectReason) -> bool {
         match (request, reason) {
-            (Request::Put(put), Refused::KeyNotFound) => {
+            (Request::Put(put), RejectReason::KeyNotFound) => {
                 let needs_key = put.ignore_value || put.ignore_lease;
                 needs_key && self.kv_at(&put.key, self.revision).is_none()
             }
@@ -212,13 +212,13 @@ impl State {
     }
 
     /// Checks that a put is valid in the current state.
-    pub(super) fn admit(&self, put: &PutRequest) -> Result<(), Refused> {
+    pub(super) fn admit(&self, put: &PutRequest) -> Result<(), RejectReason> {
         if put.lease.is_some_and(|lease| !self.is_alive(lease)) {
-            return Err(Refused::LeaseNotFound);
+            return Err(RejectReason::LeaseNotFound);
         }
         let needs_key = put.ignore_value || put.ignore_lease;
         if needs_key && self.kv_at(&put.key, self.revision).is_none() {
-            return Err(Refused::KeyNotFound);
+            return Err(RejectReason::KeyNotFound);
         }
         Ok(())
     }
@@ -254,15 +254,15 @@ impl State {
         DeleteRangeResponse { revision: self.revision, deleted: int(keys.len()), prev_kvs }
     }
 
-    fn compact(&self, request: &CompactRequest) -> Result<(Self, CompactResponse), Refused> {
+    fn compact(&self, request: &CompactRequest) -> Result<(Self, CompactResponse), RejectReason> {
         let CompactRequest { revision: compact_revision, .. } = *request;
         if compact_revision < Revision(0)
             || self.compact_revision().is_some_and(|old| compact_revision <= old)
         {
-            return Err(Refused::Compacted);
+            return Err(RejectReason::Compacted);
         }
         if compact_revision > self.revision {
-            return Err(Refused::FutureRevision);
+            return Err(RejectReason::FutureRevision);
         }
         let mut after = self.clone();
         let digest_of =
@@ -343,19 +343,19 @@ pub(super) struct View<'s> {
 
 impl View<'_> {
     /// Checks that a range request has a key and a readable revision.
-    pub(super) fn admit(&self, request: &RangeRequest) -> Result<(), Refused> {
+    pub(super) fn admit(&self, request: &RangeRequest) -> Result<(), RejectReason> {
         check_key(&request.key)?;
         let at = request.revision.unwrap_or(self.at);
         if at > self.at {
-            return Err(Refused::FutureRevision);
+            return Err(RejectReason::FutureRevision);
         }
         match self.compact_revision {
-            Some(compact_revision) if at < compact_revision => Err(Refused::Compacted),
+            Some(compact_revision) if at < compact_revision => Err(RejectReason::Compacted),
             Some(_) | None => Ok(()),
         }
     }
 
-    pub(super) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Refused> {
+    pub(super) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, RejectReason> {
         self.admit(request)?;
         let found = self.state.kvs_at(request.keys(), request.revision.unwrap_or(self.at));
         let count = int(found.len());
@@ -374,19 +374,19 @@ impl View<'_> {
 }
 
 /// Validates a put independently of the state.
-pub(super) fn check_put(put: &PutRequest) -> Result<(), Refused> {
+pub(super) fn check_put(put: &PutRequest) -> Result<(), RejectReason> {
     check_key(&put.key)?;
     if put.ignore_value && !put.value.is_empty() {
-        return Err(Refused::ValueProvided);
+        return Err(RejectReason::ValueProvided);
     }
     if put.ignore_lease && put.lease.is_some() {
-        return Err(Refused::LeaseProvided);
+        return Err(RejectReason::LeaseProvided);
     }
     Ok(())
 }
 
-pub(super) fn check_key(key: &[u8]) -> Result<(), Refused> {
-    if key.is_empty() { Err(Refused::EmptyKey) } else { Ok(()) }
+pub(super) fn check_key(key: &[u8]) -> Result<(), RejectReason> {
+    if key.is_empty() { Err(RejectReason::EmptyKey) } else { Ok(()) }
 }
 
 /// Copies a key-value for a range response.

@@ -5,7 +5,7 @@
 //! revision. The ID may then be granted again, as a new lease.
 
 use super::digest;
-use super::kv::{MAX_TTL, Refused, State};
+use super::kv::{MAX_TTL, RejectReason, State};
 use crate::history::{
     ByteString, KeyRange, Lease, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -40,13 +40,13 @@ impl State {
     pub(super) fn grant(
         &self,
         request: &LeaseGrantRequest,
-    ) -> Result<(Self, LeaseGrantResponse), Refused> {
+    ) -> Result<(Self, LeaseGrantResponse), RejectReason> {
         let LeaseGrantRequest { ttl, .. } = *request;
         if ttl > MAX_TTL {
-            return Err(Refused::TtlTooLarge);
+            return Err(RejectReason::TtlTooLarge);
         }
-        let lease = request.lease.or_else(|| self.unused_id()).ok_or(Refused::LeaseExists)?;
-        let after = self.granted(lease, ttl).ok_or(Refused::LeaseExists)?;
+        let lease = request.lease.or_else(|| self.unused_id()).ok_or(RejectReason::LeaseExists)?;
+        let after = self.granted(lease, ttl).ok_or(RejectReason::LeaseExists)?;
         Ok((after, LeaseGrantResponse { revision: self.revision(), lease, ttl }))
     }
 
@@ -73,8 +73,8 @@ impl State {
     pub(super) fn revoke(
         &self,
         request: &LeaseRevokeRequest,
-    ) -> Result<(Self, LeaseRevokeResponse), Refused> {
-        let after = self.end_lease(request.lease).ok_or(Refused::LeaseNotFound)?;
+    ) -> Result<(Self, LeaseRevokeResponse), RejectReason> {
+        let after = self.end_lease(request.lease).ok_or(RejectReason::LeaseNotFound)?;
         let revision = after.revision();
         Ok((after, LeaseRevokeResponse { revision }))
     }

@@ -9,14 +9,14 @@
 //! etcd's exceptions (TX-17), which a store may still reject, as older releases do. The limit on
 //! the number of operations is configurable, so it is not checked.
 
-use super::kv::{Refused, State, View, check_key, check_put};
+use super::kv::{RejectReason, State, View, check_key, check_put};
 use crate::history::{
     Compare, Comparison, KeyRange, KeyValue, Lease, NestedResponse, Operation, Outcome, PutRequest,
     Request, Revision, Target, TxnOperation, TxnRequest, TxnResponse, TxnResult,
 };
 
 impl State {
-    pub(super) fn txn(&self, txn: &TxnRequest) -> Result<(Self, TxnResponse), Refused> {
+    pub(super) fn txn(&self, txn: &TxnRequest) -> Result<(Self, TxnResponse), RejectReason> {
         check(txn)?;
         self.admit_all(txn)?;
         let mut after = self.clone();
@@ -27,7 +27,7 @@ impl State {
     }
 
     /// Validates the operations of the chosen branches against the initial state.
-    fn admit_all(&self, txn: &TxnRequest) -> Result<(), Refused> {
+    fn admit_all(&self, txn: &TxnRequest) -> Result<(), RejectReason> {
         let now = self.now();
         for operation in txn.branch(now.all_hold(&txn.compare)) {
             match operation {
@@ -60,7 +60,10 @@ impl State {
 
 impl View<'_> {
     /// Runs a read-only transaction on this view.
-    pub(super) fn read_only(&self, txn: &TxnRequest) -> Result<(bool, Vec<TxnResult>), Refused> {
+    pub(super) fn read_only(
+        &self,
+        txn: &TxnRequest,
+    ) -> Result<(bool, Vec<TxnResult>), RejectReason> {
         check(txn)?;
         let succeeded = self.all_hold(&txn.compare);
         let ranges = txn.branch(succeeded).iter().filter_map(|operation| match operation {
@@ -110,7 +113,7 @@ pub fn holds(compare: &Compare, kv: Option<&KeyValue>) -> bool {
 ///
 /// # Errors
 /// The transaction must be rejected in every state.
-pub fn check(txn: &TxnRequest) -> Result<(), Refused> {
+pub fn check(txn: &TxnRequest) -> Result<(), RejectReason> {
     for compare in txn.compares() {
         check_key(&compare.key)?;
     }
@@ -130,7 +133,7 @@ pub fn check(txn: &TxnRequest) -> Result<(), Refused> {
 pub(crate) fn repeated_keys(operations: &[Operation]) -> impl Iterator<Item = &[u8]> {
     let lists =
         operations.iter().filter_map(|operation| match (&operation.request, &operation.outcome) {
-            (_, Outcome::Refused { .. }) => None,
+            (_, Outcome::Rejected { .. }) => None,
             (Request::Txn(txn), _) => Some([&txn.success, &txn.failure]),
             (_, Outcome::Ok { .. } | Outcome::Unknown { .. }) => None,
         });
@@ -147,7 +150,7 @@ struct Written<'t> {
 
 /// Collects a branch's writes, and rejects duplicate keys (TX-8). A nested transaction's writes
 /// conflict with those around it, but its two branches do not conflict with each other.
-fn written(list: &[TxnOperation]) -> Result<Written<'_>, Refused> {
+fn written(list: &[TxnOperation]) -> Result<Written<'_>, RejectReason> {
     let mut all = Written::default();
     for operation in list {
         let mut next = Written::default();
@@ -169,15 +172,15 @@ fn written(list: &[TxnOperation]) -> Result<Written<'_>, Refused> {
 }
 
 impl Written<'_> {
-    fn add(&mut self, later: Self) -> Result<(), Refused> {
+    fn add(&mut self, later: Self) -> Result<(), RejectReason> {
         let is_open = |keys: &KeyRange<'_>| matches!(keys, KeyRange::From(_));
         for (put, _) in &later.puts {
             if self.puts.iter().any(|(earlier, _)| earlier.key == put.key) {
-                return Err(Refused::DuplicateKey);
+                return Err(RejectReason::DuplicateKey);
             }
             for (keys, _) in self.deletes.iter().filter(|(keys, _)| keys.contains(&put.key)) {
                 if !is_open(keys) || put.ignore_value || put.ignore_lease {
-                    return Err(Refused::DuplicateKey);
+                    return Err(RejectReason::DuplicateKey);
                 }
                 self.repeated.push(&put.key);
             }
@@ -185,7 +188,7 @@ impl Written<'_> {
         for (keys, is_nested) in &later.deletes {
             for (put, was_nested) in self.puts.iter().filter(|(put, _)| keys.contains(&put.key)) {
                 if !(is_open(keys) || (*was_nested && *is_nested)) {
-                    return Err(Refused::DuplicateKey);
+                    return Err(RejectReason::DuplicateKey);
                 }
                 self.repeated.push(&put.key);
             }

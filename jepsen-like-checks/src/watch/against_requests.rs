@@ -49,7 +49,7 @@ impl<'h> Requests<'h> {
         for operation in history.operations() {
             for put in operation.request.puts() {
                 let causes = causes.get_or_insert_default();
-                if !matches!(operation.outcome, Outcome::Refused { .. }) {
+                if !matches!(operation.outcome, Outcome::Rejected { .. }) {
                     let value = (!put.ignore_value).then_some(&put.value[..]);
                     let lease = (!put.ignore_lease).then_some(put.lease);
                     let revision = operation.response().map(|response| response.revision());

@@ -78,7 +78,7 @@ pub(super) fn check_all<'h>(
         .operations()
         .iter()
         .filter_map(|operation| match (&operation.request, &operation.outcome) {
-            (_, Outcome::Refused { .. }) => None,
+            (_, Outcome::Rejected { .. }) => None,
             (Request::Compact(CompactRequest { revision, .. }), _) => Some(Compaction {
                 revision: *revision,
                 invoked: operation.invoked,

@@ -11,7 +11,7 @@ use quorate_checks::history::{
     LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse, Micros, NestedResponse, OpNumber, Operation, Outcome, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, Record, Refusal, Request, Response, Revealed,
+    PutResponse, RangeRequest, RangeResponse, Record, Rejection, Request, Response, Revealed,
     Revision, StreamId, Target, TxnOperation, TxnRequest, TxnResponse, TxnResult, Watch, WatchEnd,
     WatchEvent, WatchMessage, WatchNumber, WatchRequest,
 };
@@ -231,7 +231,7 @@ prop_compose! {
         let returned = Micros(invoked.saturating_add(lasted));
         let outcome = match ending {
             0 => Outcome::Ok { returned, response },
-            1 => Outcome::Refused { returned, refusal: Refusal { code, message } },
+            1 => Outcome::Rejected { returned, rejection: Rejection { code, message } },
             _ => Outcome::Unknown { why: message },
         };
         Operation {
@@ -368,6 +368,7 @@ pub fn any_history() -> impl Strategy<Value = History> {
         records.extend(watches.into_iter().map(Record::Watch));
         records.extend(facts.into_iter().filter(|fact| match fact {
             Record::Revealed(fact) => revealed.insert(fact.revision),
+            Record::Lock(_) => true,
             _ => true,
         }));
         History::of(records).expect("well formed")

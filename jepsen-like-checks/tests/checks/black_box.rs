@@ -2,8 +2,8 @@
 
 use std::slice::from_ref;
 
-use quorate_checks::examine_all;
-use quorate_checks::explain::explain_any;
+use quorate_checks::check;
+use quorate_checks::explain::explain;
 use quorate_checks::history::History;
 use quorate_checks::lease::Bounds;
 use serde_json::{Value, json};
@@ -49,10 +49,10 @@ fn assert_verdicts(cases: &[(&[Value], Option<&str>)]) {
         let header = json!({"format": "quorate-history", "version": 2});
         let text: Vec<String> = [&header].into_iter().chain(*lines).map(Value::to_string).collect();
         let history = History::read(text.join("\n").as_bytes()).expect("a history");
-        match (examine_all(&history, Bounds::default()), expected) {
+        match (check(&history, Bounds::default()), expected) {
             (Ok(_), None) => {}
-            (Err(finding), Some(expected)) => {
-                let report = explain_any(&history, &finding).to_string();
+            (Err(violation), Some(expected)) => {
+                let report = explain(&history, &violation).to_string();
                 let words: Vec<&str> = report.split_whitespace().collect();
                 assert!(words.join(" ").contains(expected), "{report}");
             }

@@ -28,14 +28,14 @@ struct Tally {
 impl Tally {
     fn add(&mut self, history: &History, label: &str) {
         let budget = Budget { steps: 20_000, states: 20_000 };
-        let guided_verdict = guided::judge(history, budget);
+        let guided_verdict = guided::check(history, budget, Passes::InTurn);
         if let Err(fault) = revision::real_time(history) {
             assert!(
                 matches!(guided_verdict, Verdict::Illegal(_)),
                 "{label}: {fault}, but guided: {guided_verdict}"
             );
         }
-        let wgl_verdict = wgl::judge(history, budget);
+        let wgl_verdict = wgl::check(history, budget);
         *match (&guided_verdict, &wgl_verdict) {
             (Verdict::Linearizable(counters), Verdict::Linearizable(_)) => {
                 self.took_effect += counters.took_effect;
@@ -66,12 +66,12 @@ fn is_legal_without_errors(history: &History, budget: Budget) -> bool {
     records.retain(|record| match record {
         Record::Operation(operation) => !matches!(
             (&operation.request, &operation.outcome),
-            (_, Outcome::Refused { refusal, .. }) if !refusal.message.contains("future")
+            (_, Outcome::Rejected { rejection, .. }) if !rejection.message.contains("future")
         ),
         _ => true,
     });
     let without = History::of(records).expect("well formed");
-    !matches!(wgl::judge(&without, budget), Verdict::Illegal(_))
+    !matches!(wgl::check(&without, budget), Verdict::Illegal(_))
 }
 
 fn shapes() -> Vec<Shape> {
@@ -216,10 +216,11 @@ fn the_guided_checker_decides_large_histories() {
     };
     for seed in 0..12 {
         let history = generate::history(shape, seed);
-        let verdict = guided::judge(&history, Budget::default());
+        let verdict = guided::check(&history, Budget::default(), Passes::InTurn);
         let Verdict::Linearizable(counters) = verdict else { panic!("seed {seed}: {verdict}") };
         assert!(counters.took_effect > 20 && counters.steps < 1_000_000, "seed {seed}: {counters}");
-        let verdict = guided::judge(&mutate::with_lost_write(&history), Budget::default());
+        let verdict =
+            guided::check(&mutate::with_lost_write(&history), Budget::default(), Passes::InTurn);
         assert!(matches!(verdict, Verdict::Illegal(_)), "seed {seed}: {verdict}");
     }
 }
@@ -248,7 +249,7 @@ fn the_guided_checker_decides_large_histories_with_leases_and_transactions() {
     };
     for seed in 0..6 {
         let history = generate::history(shape, seed);
-        let verdict = guided::judge(&history, Budget::default());
+        let verdict = guided::check(&history, Budget::default(), Passes::InTurn);
         let Verdict::Linearizable(counters) = verdict else { panic!("seed {seed}: {verdict}") };
         println!("seed {seed}: {counters}");
         assert!(counters.took_effect > 20 && counters.steps < 1_000_000, "seed {seed}: {counters}");
@@ -261,8 +262,8 @@ fn parallel_and_sequential_passes_return_the_same_verdict() {
     let budget = Budget { steps: 20_000, states: 0 };
     let (mut legal, mut illegal) = (0, 0);
     let mut compare = |history: &History| {
-        let sequential = guided::judge_with(history, budget, Passes::InTurn);
-        let parallel = guided::judge_with(history, budget, Passes::AtOnce);
+        let sequential = guided::check(history, budget, Passes::InTurn);
+        let parallel = guided::check(history, budget, Passes::AtOnce);
         assert_eq!(sequential, parallel);
         match sequential {
             Verdict::Linearizable(_) => legal += 1,
@@ -284,7 +285,7 @@ fn parallel_and_sequential_passes_return_the_same_verdict() {
 #[test]
 fn wgl_is_fast_with_little_concurrency() {
     let shape = Shape { operations: 20_000, clients: 3, ..shapes()[0] };
-    let verdict = wgl::judge(&generate::history(shape, 1), Budget::default());
+    let verdict = wgl::check(&generate::history(shape, 1), Budget::default());
     let Verdict::Linearizable(counters) = verdict else { panic!("{verdict}") };
     assert!(counters.steps < 100_000, "{counters}");
 }
@@ -293,8 +294,11 @@ fn wgl_is_fast_with_little_concurrency() {
 fn an_exhausted_budget_gives_an_unknown_verdict() {
     let history = generate::history(shapes()[1], 1);
     let few_steps = Budget { steps: 10, states: 1_000 };
-    assert_eq!(guided::judge(&history, few_steps), Verdict::Unknown(Undecided::Steps(10)));
-    assert_eq!(wgl::judge(&history, few_steps), Verdict::Unknown(Undecided::Steps(10)));
+    assert_eq!(
+        guided::check(&history, few_steps, Passes::InTurn),
+        Verdict::Unknown(Undecided::Steps(10))
+    );
+    assert_eq!(wgl::check(&history, few_steps), Verdict::Unknown(Undecided::Steps(10)));
     let few_states = Budget { steps: 1_000, states: 10 };
-    assert_eq!(wgl::judge(&history, few_states), Verdict::Unknown(Undecided::States(10)));
+    assert_eq!(wgl::check(&history, few_states), Verdict::Unknown(Undecided::States(10)));
 }

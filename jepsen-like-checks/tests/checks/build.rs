@@ -15,11 +15,12 @@ use std::ops::Range;
 use quorate_checks::history::{
     ByteString, ClientId, CompactRequest, CompactResponse, DeleteRangeRequest, DeleteRangeResponse,
     History, KeyValue, Lease, Micros, OpNumber, Operation, Outcome, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, Refusal, Request, Response, Revision, StreamId, TxnOperation,
+    RangeRequest, RangeResponse, Rejection, Request, Response, Revision, StreamId, TxnOperation,
     TxnRequest, TxnResponse, TxnResult, Watch, WatchEnd, WatchEvent, WatchMessage, WatchNumber,
     WatchRequest,
 };
-use quorate_checks::linearizable::{Budget, Flaw, OrderFault, Rejection, Verdict, guided, wgl};
+use quorate_checks::linearizable::guided::Passes;
+use quorate_checks::linearizable::{Budget, Fault, Flaw, OrderFault, Verdict, guided, wgl};
 
 /// An operation that has no outcome yet.
 pub struct OperationBuilder {
@@ -321,8 +322,8 @@ impl OperationBuilder {
     }
 
     pub fn rejected_with(self, message: &str) -> Operation {
-        let refusal = Refusal { code: "Unknown".to_owned(), message: message.to_owned() };
-        self.finish(|returned| Outcome::Refused { returned, refusal })
+        let rejection = Rejection { code: "Unknown".to_owned(), message: message.to_owned() };
+        self.finish(|returned| Outcome::Rejected { returned, rejection })
     }
 
     pub fn timed_out(self) -> Operation {
@@ -338,32 +339,31 @@ pub fn history(operations: Vec<Operation>) -> History {
 /// effect.
 pub fn legal(operations: Vec<Operation>) -> usize {
     let history = history(operations);
-    let verdict = guided::judge(&history, Budget::default());
+    let verdict = guided::check(&history, Budget::default(), Passes::InTurn);
     let Verdict::Linearizable(counters) = verdict else { panic!("guided: {verdict}") };
-    let verdict = wgl::judge(&history, Budget::default());
+    let verdict = wgl::check(&history, Budget::default());
     assert!(matches!(verdict, Verdict::Linearizable(_)), "wgl: {verdict}");
     counters.took_effect
 }
 
 /// Asserts that both checkers reject the history, and that the guided one names the `blamed`
 /// operations. Returns its rejection.
-pub fn illegal(operations: Vec<Operation>, blamed: &[u64]) -> Rejection {
+pub fn illegal(operations: Vec<Operation>, blamed: &[u64]) -> Fault {
     let history = history(operations);
-    let verdict = wgl::judge(&history, Budget::default());
+    let verdict = wgl::check(&history, Budget::default());
     assert!(matches!(verdict, Verdict::Illegal(_)), "wgl: {verdict}");
-    let verdict = guided::judge(&history, Budget::default());
-    let Verdict::Illegal(rejection) = verdict else { panic!("guided: {verdict}") };
-    let numbers: Vec<u64> = rejection.operations().iter().map(|number| number.0).collect();
-    assert_eq!(numbers, blamed, "{rejection}");
-    *rejection
+    let verdict = guided::check(&history, Budget::default(), Passes::InTurn);
+    let Verdict::Illegal(fault) = verdict else { panic!("guided: {verdict}") };
+    let numbers: Vec<u64> = fault.operations().iter().map(|number| number.0).collect();
+    assert_eq!(numbers, blamed, "{fault}");
+    *fault
 }
 
 /// Like `illegal`, but expects an order violation.
 pub fn order_fault(operations: Vec<Operation>, blamed: &[u64]) -> OrderFault {
     match illegal(operations, blamed) {
-        Rejection::Order(fault) => fault,
-        other
-        @ (Rejection::Content(_) | Rejection::NoPlacement(..) | Rejection::NoOrder { .. }) => {
+        Fault::Order(fault) => fault,
+        other @ (Fault::Content(_) | Fault::NoPlacement(..) | Fault::NoOrder { .. }) => {
             panic!("{other}")
         }
     }
@@ -372,8 +372,8 @@ pub fn order_fault(operations: Vec<Operation>, blamed: &[u64]) -> OrderFault {
 /// Like `illegal`, but expects a content violation.
 pub fn flaw(operations: Vec<Operation>, blamed: &[u64]) -> Flaw {
     match illegal(operations, blamed) {
-        Rejection::Content(fault) => fault.flaw,
-        other @ (Rejection::Order(_) | Rejection::NoPlacement(..) | Rejection::NoOrder { .. }) => {
+        Fault::Content(fault) => fault.flaw,
+        other @ (Fault::Order(_) | Fault::NoPlacement(..) | Fault::NoOrder { .. }) => {
             panic!("{other}")
         }
     }

@@ -1,6 +1,6 @@
 //! Snapshot tests of the explanations for invalid histories.
 
-use quorate_checks::examine;
+use quorate_checks::check;
 use quorate_checks::explain::explain;
 use quorate_checks::history::{
     EventKind, History, KeyValue, LeaseEnd, LeaseGrantRequest, LeaseGrantResponse,
@@ -21,8 +21,8 @@ fn page(operations: Vec<Operation>, watches: Vec<Watch>) -> String {
 
 fn page_of(records: Vec<Record>) -> String {
     let history = History::of(records).expect("well formed");
-    let finding = examine(&history, Bounds::default()).expect_err("something wrong");
-    explain(&history, &finding).to_string()
+    let violation = check(&history, Bounds::default()).expect_err("something wrong");
+    explain(&history, &violation).to_string()
 }
 
 /// Returns puts from another client to an unrelated key.

@@ -5,6 +5,7 @@ use quorate_checks::history::{
     ByteString, History, KeyRange, Kind, Malformed, Micros, OpNumber, Problem, Reader, Writer,
 };
 use quorate_checks::lease::Bounds;
+use quorate_checks::linearizable::guided::Passes;
 use quorate_checks::linearizable::{Budget, Verdict, guided, wgl};
 use quorate_checks::revision;
 
@@ -22,14 +23,14 @@ proptest! {
         prop_assert_eq!(lines, 1 + history.clone().into_records().len());
         prop_assert_eq!(History::read(&text[..]).unwrap(), history.clone());
         let mut writer = Writer::new(Vec::new()).unwrap();
-        history.into_records().iter().for_each(|record| writer.write_record(record).unwrap());
+        history.into_records().iter().for_each(|record| writer.write(record).unwrap());
         prop_assert_eq!(writer.finish().unwrap(), text);
     }
 
     #[test]
     fn any_history_is_checked_without_a_panic(history in any_history()) {
-        let one = guided::judge(&history, Budget::default());
-        let two = wgl::judge(&history, Budget::default());
+        let one = guided::check(&history, Budget::default(), Passes::InTurn);
+        let two = wgl::check(&history, Budget::default());
         prop_assert_eq!(
             matches!(one, Verdict::Illegal(_)), matches!(two, Verdict::Illegal(_)), "{} {}", one, two
         );
@@ -331,7 +332,7 @@ fn a_stored_history_is_checked_and_written_as_it_was_read() {
     let history = History::read(HISTORY.as_bytes()).unwrap();
     assert_eq!(String::from_utf8(history.write(Vec::new()).unwrap()).unwrap(), HISTORY);
 
-    let report = quorate_checks::examine(&history, Bounds::default()).unwrap();
+    let report = quorate_checks::check(&history, Bounds::default()).unwrap();
     let Verdict::Linearizable(counters) = &report.order else { panic!("{report}") };
     assert_eq!((counters.operations, counters.unknown), (5, 1));
     assert_eq!((report.watches.events, report.leases.leases), (1, 1));

@@ -10,7 +10,7 @@ use quorate_checks::history::{
     ByteString, ClientId, CompactRequest, Compare, Comparison, DeleteRangeRequest, History, Lease,
     LeaseEnd, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, Micros, OpNumber, Operation, Outcome, PutRequest, RangeRequest, Record,
-    Refusal, Request, Response, Revision, Target, TxnOperation, TxnRequest, WatchEvent,
+    Rejection, Request, Response, Revision, Target, TxnOperation, TxnRequest, WatchEvent,
 };
 use quorate_checks::model::kv::State;
 
@@ -185,7 +185,7 @@ fn operate(
         _ if slot.unknown => Outcome::Unknown { why: "timeout".to_owned() },
         Ok(response) => Outcome::Ok { returned, response },
         Err(message) => {
-            Outcome::Refused { returned, refusal: Refusal { code: "Any".to_owned(), message } }
+            Outcome::Rejected { returned, rejection: Rejection { code: "Any".to_owned(), message } }
         }
     };
     let operation = Operation {

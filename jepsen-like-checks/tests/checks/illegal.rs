@@ -5,8 +5,9 @@ use quorate_checks::history::{
     LeaseRevokeResponse, Operation, PutResponse, RangeResponse, Request, Response, Revision,
     TxnResponse, TxnResult,
 };
-use quorate_checks::linearizable::{Budget, Flaw, OrderFault, Rejection, Verdict, guided, wgl};
-use quorate_checks::model::kv::Refused;
+use quorate_checks::linearizable::guided::Passes;
+use quorate_checks::linearizable::{Budget, Fault, Flaw, OrderFault, Verdict, guided, wgl};
+use quorate_checks::model::kv::RejectReason;
 
 use crate::build::{
     compact, delete, flaw, get, history, illegal, kv, order_fault, put, range, request,
@@ -105,7 +106,7 @@ fn a_rejected_write_that_is_visible() {
         ],
         &[1, 2],
     );
-    assert!(matches!(flaw, Flaw::RefusedWriteSeen(..)), "{flaw}");
+    assert!(matches!(flaw, Flaw::RejectedWriteSeen(..)), "{flaw}");
 }
 
 #[test]
@@ -187,13 +188,13 @@ fn an_old_read_of_a_revision_that_the_header_does_not_reach() {
         ],
         &[3],
     );
-    assert!(matches!(fault, OrderFault::MustBeRefused(..)), "{fault}");
+    assert!(matches!(fault, OrderFault::MustBeRejected(..)), "{fault}");
 }
 
 #[test]
 fn an_empty_key_that_is_served() {
     let fault = order_fault(vec![put(1, 0..10, "", "x").wrote(2)], &[1]);
-    assert!(matches!(fault, OrderFault::MustBeRefused(..)), "{fault}");
+    assert!(matches!(fault, OrderFault::MustBeRejected(..)), "{fault}");
 }
 
 #[test]
@@ -203,7 +204,7 @@ fn an_existing_revision_rejected_as_future() {
         vec![put(1, 0..10, "a", "x").wrote(2), get(2, 20..30, "a").at(2).rejected_with(future)],
         &[1, 2],
     );
-    assert!(matches!(fault, OrderFault::UnjustRefusal { .. }), "{fault}");
+    assert!(matches!(fault, OrderFault::UnjustRejection { .. }), "{fault}");
 }
 
 #[test]
@@ -296,7 +297,7 @@ fn an_indeterminate_write_that_takes_effect_twice() {
         ],
         &[2],
     );
-    assert!(matches!(flaw, Rejection::Order(OrderFault::NobodyWrote(..))), "{flaw}");
+    assert!(matches!(flaw, Fault::Order(OrderFault::NobodyWrote(..))), "{flaw}");
 }
 
 #[test]
@@ -314,7 +315,7 @@ fn an_indeterminate_write_seen_before_it_was_invoked() {
 #[test]
 fn indeterminate_writes_that_cannot_fill_the_gaps() {
     // `a` is unchanged, so both gaps must be puts of `b`, but there is only one.
-    let rejection = illegal(
+    let fault = illegal(
         vec![
             put(1, 0..1, "a", "x").wrote(2),
             put(2, 2..3, "b", "y").timed_out(),
@@ -324,13 +325,13 @@ fn indeterminate_writes_that_cannot_fill_the_gaps() {
         ],
         &[4],
     );
-    assert!(matches!(rejection, Rejection::Order(OrderFault::NobodyWrote(..))), "{rejection}");
+    assert!(matches!(fault, Fault::Order(OrderFault::NobodyWrote(..))), "{fault}");
 }
 
 #[test]
 fn indeterminate_writes_that_all_contradict_a_count() {
     // Either put at revision 3 gives two keys, not three.
-    let rejection = illegal(
+    let fault = illegal(
         vec![
             put(1, 0..1, "a", "x").wrote(2),
             put(2, 2..3, "b", "y").timed_out(),
@@ -340,8 +341,8 @@ fn indeterminate_writes_that_all_contradict_a_count() {
         ],
         &[5],
     );
-    let Rejection::NoPlacement(2, closest) = rejection else { panic!("{rejection}") };
-    assert!(matches!(*closest, Rejection::Content(_)), "{closest}");
+    let Fault::NoPlacement(2, closest) = fault else { panic!("{fault}") };
+    assert!(matches!(*closest, Fault::Content(_)), "{closest}");
 }
 
 #[test]
@@ -448,8 +449,8 @@ fn a_serializable_read_of_uncommitted_data() {
 }
 
 #[test]
-fn rejections_read_as_sentences() {
-    let rejection = illegal(
+fn faults_read_as_sentences() {
+    let fault = illegal(
         vec![
             put(1, 0..10, "a", "x").wrote(2),
             put(2, 20..30, "a", "y").wrote(3),
@@ -458,7 +459,7 @@ fn rejections_read_as_sentences() {
         &[2, 3],
     );
     assert_eq!(
-        rejection.to_string(),
+        fault.to_string(),
         "operation 3 (client 3: range \"a\", 40 to 50 us, revision 3) must reflect \
          revision 3, but it missed operation 2 (client 2: put \"a\", 20 to 30 us, \
          revision 3) and returned \"a\" = \"x\" (created at 2, modified at 2, version 1)",
@@ -530,7 +531,7 @@ fn responses_of_another_branch() {
 fn a_key_that_a_transaction_writes_twice() {
     let twice = crate::build::txn_puts(1, 0..10, &[("a", "1"), ("a", "2")]).txn_wrote(2);
     let fault = order_fault(vec![twice], &[1]);
-    assert!(matches!(fault, OrderFault::MustBeRefused(_, Refused::DuplicateKey)), "{fault}");
+    assert!(matches!(fault, OrderFault::MustBeRejected(_, RejectReason::DuplicateKey)), "{fault}");
 }
 
 #[test]
@@ -582,7 +583,7 @@ fn an_error_that_does_not_apply() {
     for read in [read().at(2), read(), read().at(i64::MAX)] {
         let history = vec![put(1, 0..10, "a", "x").wrote(2), read.rejected_with(compacted)];
         let fault = order_fault(history, &[2]);
-        assert!(matches!(fault, OrderFault::NoReason(_, Refused::Compacted)), "{fault}");
+        assert!(matches!(fault, OrderFault::NoReason(_, RejectReason::Compacted)), "{fault}");
     }
     let no_lease = "etcdserver: requested lease not found";
     let fault = order_fault(
@@ -593,17 +594,24 @@ fn an_error_that_does_not_apply() {
         ],
         &[2],
     );
-    assert!(matches!(fault, OrderFault::NoReason(_, Refused::LeaseNotFound)), "{fault}");
+    assert!(matches!(fault, OrderFault::NoReason(_, RejectReason::LeaseNotFound)), "{fault}");
 }
 
 #[test]
 fn one_grant_is_not_revoked_many_times() {
     let revokes = (2..9).map(|number| revoked(number, 20 * number, 1));
     let history = history([granted(1, 0, 1)].into_iter().chain(revokes).collect());
-    assert!(matches!(guided::judge(&history, Budget::default()), Verdict::Illegal(_)));
+    assert!(matches!(
+        guided::check(&history, Budget::default(), Passes::InTurn),
+        Verdict::Illegal(_)
+    ));
     let alternating =
         (1..9).map(|n| if n % 2 == 1 { granted(n, 20 * n, 1) } else { revoked(n, 20 * n, 1) });
-    let verdict = guided::judge(&crate::build::history(alternating.collect()), Budget::default());
+    let verdict = guided::check(
+        &crate::build::history(alternating.collect()),
+        Budget::default(),
+        Passes::InTurn,
+    );
     assert!(matches!(verdict, Verdict::Linearizable(_)), "{verdict}");
 }
 
@@ -685,7 +693,7 @@ fn a_grant_of_a_lease_that_is_alive() {
 fn a_write_that_makes_an_impossible_revision() {
     for revision in [i64::MIN, -1, i64::MAX] {
         let history = history(vec![put(1, 0..10, "a", "x").wrote(revision)]);
-        let verdict = wgl::judge(&history, Budget::default());
+        let verdict = wgl::check(&history, Budget::default());
         assert!(matches!(verdict, Verdict::Illegal(_)), "{revision}: {verdict}");
     }
 }

@@ -7,8 +7,8 @@ use quorate_checks::history::{
     Revealed, Revision, WatchEvent,
 };
 use quorate_checks::lease::{self, Bounds, Counters, Fault, Rule};
+use quorate_checks::linearizable;
 use quorate_checks::linearizable::Verdict;
-use quorate_checks::{examine, judge};
 
 use crate::build::{OperationBuilder, get, kv, put, request};
 use crate::generate::{Rng, lease};
@@ -323,8 +323,8 @@ fn correct_leases_are_never_rejected() {
     let (mut removals, mut renewals, mut overdue) = (0, 0, 0);
     for seed in 0..500 {
         let history = random(seed);
-        let report = examine(&history, Bounds::default());
-        let report = report.unwrap_or_else(|finding| panic!("seed {seed}: {finding}"));
+        let report = quorate_checks::check(&history, Bounds::default());
+        let report = report.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         assert!(matches!(report.order, Verdict::Linearizable(_)), "seed {seed}: {}", report.order);
         removals += report.leases.deaths;
         renewals += report.leases.renewals;
@@ -354,6 +354,6 @@ fn an_early_expiry_of_any_lease_is_detected() {
         let history = History::of(records).expect("well formed");
         let fault = lease::check(&history, Bounds::default()).expect_err("a fault");
         assert_eq!((fault.lease, fault.rule), (early, Rule::EndedEarly), "seed {seed}: {fault}");
-        assert!(!matches!(judge(&history), Verdict::Unknown(_)));
+        assert!(!matches!(linearizable::check(&history), Verdict::Unknown(_)));
     }
 }

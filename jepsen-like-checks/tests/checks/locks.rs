@@ -1,11 +1,10 @@
 //! Tests of the lock checker. The histories are JSON text, as an external program would record
 //! them.
 
-use quorate_checks::explain::{AnyFinding, explain_any};
-use quorate_checks::history::{History, NoLock, Problem};
+use quorate_checks::explain::{Violation, explain};
+use quorate_checks::history::{History, Kind, Problem};
 use quorate_checks::lease::Bounds;
 use quorate_checks::lock::{Rule, check};
-use quorate_checks::{examine, examine_all};
 
 /// Returns a lock record whose key was `created` at one revision and acquired at `revision`. The
 /// lease ID equals the client ID.
@@ -46,7 +45,7 @@ fn a_write_after_the_next_holder_is_found_and_explained() {
     assert_eq!(violated_rule(&lines), Some(Rule::Fenced));
     let history = history(&lines);
     let fault = check(&history).expect_err("a write under a lost lock");
-    let text = explain_any(&history, &AnyFinding::Lock(fault)).to_string();
+    let text = explain(&history, &Violation::Lock(fault)).to_string();
     assert!(text.contains("(A) client 2 sent at 500 us: lock \"jobs/2\""), "{text}");
     assert!(text.contains("(B) client 1 sent at 600 us: put \"report\" = \"7\""), "{text}");
     // Writes that do not rely on the lock are not checked.
@@ -54,19 +53,22 @@ fn a_write_after_the_next_holder_is_found_and_explained() {
 }
 
 #[test]
-fn examine_all_includes_the_lock_checker() {
+fn the_full_check_includes_the_lock_checker() {
     // The puts of the lock keys are omitted, so only the locks can make the history illegal.
     let legal = [lock(1, 2, 2, "7"), put(7, 1, 2), lock(2, 3, 4, ""), put(8, 2, 3)];
-    let report = examine_all(&history(&legal), Bounds::default()).expect("legal");
+    let report = quorate_checks::check(&history(&legal), Bounds::default()).expect("legal");
     assert_eq!((report.locks.locks, report.locks.fenced), (2, 1));
     assert!(
         report.to_string().ends_with("\n2 locks: 1 fenced writes checked against the next holder")
     );
 
     let late = history(&[lock(1, 1, 1, "8"), put(7, 2, 2), lock(2, 2, 2, ""), put(8, 1, 3)]);
-    let finding = examine_all(&late, Bounds::default()).expect_err("a write under a lost lock");
-    assert!(matches!(&finding, AnyFinding::Lock(fault) if fault.rule == Rule::Fenced), "{finding}");
-    assert!(examine(&late, Bounds::default()).is_ok(), "it knows nothing of locks");
+    let violation =
+        quorate_checks::check(&late, Bounds::default()).expect_err("a write under a lost lock");
+    assert!(
+        matches!(&violation, Violation::Lock(fault) if fault.rule == Rule::Fenced),
+        "{violation}"
+    );
 }
 
 #[test]
@@ -110,7 +112,7 @@ fn acquisitions_are_checked_against_known_changes_to_their_keys() {
     ] {
         let history = history(lines);
         let fault = check(&history).expect_err("an invalid holder");
-        let text = explain_any(&history, &AnyFinding::Lock(fault)).to_string();
+        let text = explain(&history, &Violation::Lock(fault)).to_string();
         assert!(text.contains(expected), "{text}");
     }
 }
@@ -128,6 +130,5 @@ fn the_error_for_a_malformed_lock_includes_an_example() {
     let error = History::read(text.as_bytes()).expect_err("most is missing");
     let shown = error.to_string();
     assert!(shown.contains("line 2") && shown.contains("\"created\":5"), "{shown}");
-    let Problem::Io(inner) = error.problem else { panic!("{shown}") };
-    assert!(inner.get_ref().is_some_and(|inner| inner.is::<NoLock>()), "{inner:?}");
+    assert!(matches!(error.problem, Problem::NoRecord(Kind::Lock, _)), "{shown}");
 }

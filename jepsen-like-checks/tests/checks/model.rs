@@ -7,7 +7,7 @@ use quorate_checks::history::{
     KeyValue, Lease, PutRequest, PutResponse, RangeRequest, RangeResponse, Request, Response,
     Revision, Target, TxnOperation, TxnRequest, TxnResult,
 };
-use quorate_checks::model::kv::{Refused, State};
+use quorate_checks::model::kv::{RejectReason, State};
 
 use crate::generate::Rng;
 
@@ -25,9 +25,9 @@ impl Naive {
         self.0.last().cloned().unwrap_or_default()
     }
 
-    fn step(&mut self, request: &Request) -> Result<Response, Refused> {
+    fn step(&mut self, request: &Request) -> Result<Response, RejectReason> {
         if request.keys().is_some_and(|keys| keys.first().is_empty()) {
-            return Err(Refused::EmptyKey);
+            return Err(RejectReason::EmptyKey);
         }
         match request {
             Request::Put(put) => Ok(Response::Put(self.put(put))),
@@ -54,10 +54,10 @@ impl Naive {
         PutResponse { revision, prev_kv: before.filter(|_| put.prev_kv) }
     }
 
-    fn range(&self, range: &RangeRequest) -> Result<RangeResponse, Refused> {
+    fn range(&self, range: &RangeRequest) -> Result<RangeResponse, RejectReason> {
         let at = range.revision.map_or(self.revision(), |revision| revision.0);
         let Some(keyspace) = self.0.get(at as usize - 1) else {
-            return Err(Refused::FutureRevision);
+            return Err(RejectReason::FutureRevision);
         };
         let mut kvs: Vec<KeyValue> = keyspace
             .values()
@@ -159,7 +159,7 @@ fn read_as_of(
     state: &State,
     member: Revision,
     range: &RangeRequest,
-) -> Result<RangeResponse, Refused> {
+) -> Result<RangeResponse, RejectReason> {
     let response = state.read_as_of(member, &Request::Range(range.clone())).expect("a read");
     response.map(|response| match response {
         Response::Range(response) => response,
@@ -203,7 +203,7 @@ fn a_stale_member_reads_at_its_own_revision() {
     let response = read_as_of(&state, Revision(2), &get).unwrap();
     assert_eq!((response.revision, &response.kvs[0].value[..]), (Revision(2), &b"1"[..]));
     let ahead = RangeRequest { revision: Some(Revision(3)), ..get };
-    assert_eq!(read_as_of(&state, Revision(2), &ahead), Err(Refused::FutureRevision));
+    assert_eq!(read_as_of(&state, Revision(2), &ahead), Err(RejectReason::FutureRevision));
 }
 
 fn step(state: &State, request: &Request) -> (State, Response) {
@@ -312,12 +312,12 @@ fn an_invalid_operation_rejects_the_whole_transaction() {
     };
     let nest =
         |success, failure| TxnOperation::Txn(TxnRequest { compare: vec![], success, failure });
-    let twice = Refused::DuplicateKey;
+    let twice = RejectReason::DuplicateKey;
     assert_eq!(error_of(vec![put("a"), put("a")], vec![]), twice);
     assert_eq!(error_of(vec![put("a"), delete("a")], vec![]), twice);
     assert_eq!(error_of(vec![], vec![delete("a"), put("a")]), twice);
     assert_eq!(error_of(vec![put("a"), nest(vec![], vec![put("a")])], vec![]), twice);
-    assert_eq!(error_of(vec![put("a"), put("")], vec![]), Refused::EmptyKey);
+    assert_eq!(error_of(vec![put("a"), put("")], vec![]), RejectReason::EmptyKey);
     let fine = TxnRequest {
         compare: vec![],
         success: vec![put("a"), nest(vec![put("b")], vec![put("b")])],
@@ -327,12 +327,18 @@ fn an_invalid_operation_rejects_the_whole_transaction() {
     let ahead = RangeRequest { revision: Some(Revision(2)), ..get("a") };
     assert_eq!(
         error_of(vec![put("a"), TxnOperation::Range(ahead)], vec![]),
-        Refused::FutureRevision
+        RejectReason::FutureRevision
     );
     let leased = PutRequest { lease: Lease::new(7), ..self::put("b", "x") };
-    assert_eq!(error_of(vec![put("a"), TxnOperation::Put(leased)], vec![]), Refused::LeaseNotFound);
+    assert_eq!(
+        error_of(vec![put("a"), TxnOperation::Put(leased)], vec![]),
+        RejectReason::LeaseNotFound
+    );
     let kept = PutRequest { ignore_value: true, ..self::put("b", "") };
-    assert_eq!(error_of(vec![put("a"), TxnOperation::Put(kept)], vec![]), Refused::KeyNotFound);
+    assert_eq!(
+        error_of(vec![put("a"), TxnOperation::Put(kept)], vec![]),
+        RejectReason::KeyNotFound
+    );
 }
 
 #[test]
@@ -344,9 +350,9 @@ fn compaction_discards_older_revisions() {
     let empty = State::new();
     // Compacting at revision 0 succeeds only once (KV-27).
     let zero = compact(&empty, 0).unwrap();
-    assert_eq!(compact(&zero, 0).unwrap_err(), Refused::Compacted);
-    assert_eq!(compact(&empty, -1).unwrap_err(), Refused::Compacted);
-    assert_eq!(compact(&empty, 2).unwrap_err(), Refused::FutureRevision);
+    assert_eq!(compact(&zero, 0).unwrap_err(), RejectReason::Compacted);
+    assert_eq!(compact(&empty, -1).unwrap_err(), RejectReason::Compacted);
+    assert_eq!(compact(&empty, 2).unwrap_err(), RejectReason::FutureRevision);
     let state = ["1", "2", "3"]
         .iter()
         .fold(empty, |state, value| step(&state, &Request::Put(put("a", value))).0);
@@ -354,12 +360,12 @@ fn compaction_discards_older_revisions() {
     assert_eq!((state.compact_revision(), state.revision()), (Some(Revision(3)), Revision(4)));
     let at = |revision| RangeRequest { revision: Some(Revision(revision)), ..get("a") };
     let read = |revision| state.step(&Request::Range(at(revision))).map(|_| ());
-    assert_eq!(read(2), Err(Refused::Compacted));
+    assert_eq!(read(2), Err(RejectReason::Compacted));
     assert_eq!((read(3), read(4)), (Ok(()), Ok(())));
     // A member that has not applied the compaction may still serve the read.
     assert!(read_as_of(&state, Revision(4), &at(2)).is_ok());
     let (state, _) = step(&state, &Request::Put(put("a", "4")));
-    assert_eq!(read_as_of(&state, Revision(5), &at(2)), Err(Refused::Compacted));
+    assert_eq!(read_as_of(&state, Revision(5), &at(2)), Err(RejectReason::Compacted));
 }
 
 #[test]

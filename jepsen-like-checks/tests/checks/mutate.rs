@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checks::history::{
-    ByteString, History, KeyValue, Micros, Operation, Outcome, Record, Refusal, Request, Response,
-    Revision, TxnResult,
+    ByteString, History, KeyValue, Micros, Operation, Outcome, Record, Rejection, Request,
+    Response, Revision, TxnResult,
 };
 
 use crate::generate::Rng;
@@ -82,8 +82,8 @@ fn corrupt(operations: &mut Vec<Operation>, rng: &mut Rng) {
 
 fn make_rejected(operation: &mut Operation) {
     let returned = operation.returned().unwrap_or(Micros(operation.invoked.0 + 50));
-    let refusal = Refusal { code: "Any".to_owned(), message: "no".to_owned() };
-    operation.outcome = Outcome::Refused { returned, refusal };
+    let rejection = Rejection { code: "Any".to_owned(), message: "no".to_owned() };
+    operation.outcome = Outcome::Rejected { returned, rejection };
 }
 
 fn make_indeterminate(operation: &mut Operation) {
@@ -94,7 +94,8 @@ fn make_indeterminate(operation: &mut Operation) {
 fn shift(operation: &mut Operation, rng: &mut Rng) {
     let delta = rng.below(300);
     operation.invoked = Micros((operation.invoked.0 + delta).saturating_sub(150));
-    if let Outcome::Ok { returned, .. } | Outcome::Refused { returned, .. } = &mut operation.outcome
+    if let Outcome::Ok { returned, .. } | Outcome::Rejected { returned, .. } =
+        &mut operation.outcome
     {
         *returned = Micros((returned.0 + delta).saturating_sub(150)).max(operation.invoked);
     }
@@ -109,7 +110,7 @@ fn make_linearizable(operation: &mut Operation) {
 fn response(operation: &mut Operation) -> Option<&mut Response> {
     match &mut operation.outcome {
         Outcome::Ok { response, .. } => Some(response),
-        Outcome::Refused { .. } | Outcome::Unknown { .. } => None,
+        Outcome::Rejected { .. } | Outcome::Unknown { .. } => None,
     }
 }
 

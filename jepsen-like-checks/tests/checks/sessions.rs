@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use quorate_checks::history::Operation;
-use quorate_checks::linearizable::{OrderFault, Rejection, Scope, Verdict};
-use quorate_checks::{judge, revision};
+use quorate_checks::linearizable::{Fault, OrderFault, Scope, Verdict};
+use quorate_checks::{linearizable, revision};
 
 use crate::build::{get, history, kv, put};
 
-fn blamed(result: Result<usize, Box<Rejection>>) -> (Scope, Vec<u64>) {
-    let rejection = result.expect_err("a rejection");
-    let numbers = rejection.operations().iter().map(|number| number.0).collect();
-    match *rejection {
-        Rejection::Order(OrderFault::RevisionWentBack { scope, .. }) => (scope, numbers),
+fn blamed(result: Result<usize, Box<Fault>>) -> (Scope, Vec<u64>) {
+    let fault = result.expect_err("a fault");
+    let numbers = fault.operations().iter().map(|number| number.0).collect();
+    match *fault {
+        Fault::Order(OrderFault::RevisionWentBack { scope, .. }) => (scope, numbers),
         other => panic!("{other}"),
     }
 }
@@ -30,7 +30,7 @@ fn the_revision_decreases_within_a_session() {
     ]);
     assert_eq!(blamed(revision::sessions(&history)), (Scope::Session, vec![1, 2]));
     assert_eq!(revision::real_time(&history), Ok(0));
-    assert!(matches!(judge(&history), Verdict::Illegal(_)));
+    assert!(matches!(linearizable::check(&history), Verdict::Illegal(_)));
 }
 
 #[test]

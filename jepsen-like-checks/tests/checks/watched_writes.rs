@@ -3,6 +3,7 @@
 use std::mem::discriminant;
 
 use quorate_checks::history::{History, Record, WatchEvent};
+use quorate_checks::linearizable::guided::Passes;
 use quorate_checks::linearizable::{Budget, Verdict, guided};
 
 use crate::build::watching;
@@ -42,8 +43,11 @@ fn events_decide_histories_that_responses_alone_do_not() {
     let mut undecided = 0;
     for seed in 0..20 {
         let (history, events) = generate::timeline(shape(2_000), seed);
-        undecided += usize::from(matches!(guided::judge(&history, BUDGET), Verdict::Unknown(_)));
-        let verdict = guided::judge(&with_watch(&history, &events), BUDGET);
+        undecided += usize::from(matches!(
+            guided::check(&history, BUDGET, Passes::InTurn),
+            Verdict::Unknown(_)
+        ));
+        let verdict = guided::check(&with_watch(&history, &events), BUDGET, Passes::InTurn);
         assert!(matches!(verdict, Verdict::Linearizable(_)), "seed {seed}: {verdict}");
     }
     assert!(undecided >= 5, "too easy: only {undecided} need the events");
@@ -57,10 +61,10 @@ fn neither_correct_nor_wrong_events_change_a_verdict() {
         let (legal, correct) = generate::timeline(shape, seed);
         let (_, wrong) = generate::timeline(shape, seed + 1);
         for history in [mutate::corrupted(&legal, seed, 2), legal] {
-            let expected = guided::judge(&history, BUDGET);
+            let expected = guided::check(&history, BUDGET, Passes::InTurn);
             illegal += usize::from(matches!(expected, Verdict::Illegal(_)));
             for events in [&correct, &wrong] {
-                let verdict = guided::judge(&with_watch(&history, events), BUDGET);
+                let verdict = guided::check(&with_watch(&history, events), BUDGET, Passes::InTurn);
                 assert_eq!(
                     discriminant(&verdict),
                     discriminant(&expected),

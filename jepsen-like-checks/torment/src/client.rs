@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use quorate_checks::history::{
     ClientId, CompactResponse, Lease, LeaseGrantResponse, LeaseKeepAliveResponse,
-    LeaseRevokeResponse, OpNumber, Operation, Outcome, Record, Refusal, Request, Response,
+    LeaseRevokeResponse, OpNumber, Operation, Outcome, Record, Rejection, Request, Response,
 };
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
@@ -102,8 +102,8 @@ impl Client {
             }
             Ok(Err(status)) if is_rejection(&status) => {
                 let code = format!("{:?}", status.code());
-                let refusal = Refusal { code, message: status.message().to_owned() };
-                (Outcome::Refused { returned, refusal }, Reply::Rejected)
+                let rejection = Rejection { code, message: status.message().to_owned() };
+                (Outcome::Rejected { returned, rejection }, Reply::Rejected)
             }
             Ok(Err(status)) => {
                 let why = format!("{:?}: {}", status.code(), status.message());

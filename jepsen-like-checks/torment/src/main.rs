@@ -274,9 +274,9 @@ mod tests {
             port: 0,
         };
         let history = History::default();
-        let mut checked = quorate_checks::examine_all(&history, round.guarantees.leases()).unwrap();
+        let mut checked = quorate_checks::check(&history, round.guarantees.leases()).unwrap();
         if !is_decided {
-            checked.report.order = Verdict::Unknown(Undecided::Steps(1));
+            checked.order = Verdict::Unknown(Undecided::Steps(1));
         }
         let outcome = Outcome {
             history,

@@ -8,9 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use quorate_checks::history::{
-    ClientId, HeldLock, Micros, OpNumber, Outcome, Record, StreamId, WatchNumber,
-};
+use quorate_checks::history::{ClientId, Micros, OpNumber, Outcome, Record, StreamId, WatchNumber};
 
 /// Collects what clients saw.
 #[derive(Debug)]
@@ -24,7 +22,6 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Recorded {
     records: Vec<Record>,
-    locks: Vec<HeldLock>,
     tally: Tally,
 }
 
@@ -76,13 +73,6 @@ impl Recorder {
         recorded.records.push(record);
     }
 
-    /// Appends a lock after its last use.
-    pub fn record_lock(&self, lock: HeldLock) {
-        let mut recorded = self.recorded();
-        recorded.tally.locks += 1;
-        recorded.locks.push(lock);
-    }
-
     /// Returns the current totals.
     pub fn tally(&self) -> Tally {
         self.recorded().tally
@@ -91,11 +81,6 @@ impl Recorder {
     /// Removes and returns all records.
     pub fn take(&self) -> Vec<Record> {
         std::mem::take(&mut self.recorded().records)
-    }
-
-    /// Removes and returns all locks.
-    pub fn take_locks(&self) -> Vec<HeldLock> {
-        std::mem::take(&mut self.recorded().locks)
     }
 
     fn number(&self) -> u64 {
@@ -112,13 +97,14 @@ impl Tally {
     fn count(&mut self, record: &Record) {
         match record {
             Record::Operation(operation) => match operation.outcome {
-                Outcome::Ok { .. } | Outcome::Refused { .. } => self.completed += 1,
+                Outcome::Ok { .. } | Outcome::Rejected { .. } => self.completed += 1,
                 Outcome::Unknown { .. } => self.unknown += 1,
             },
             Record::Watch(watch) => {
                 let events = watch.messages.iter().map(|message| message.events.len() as u64);
                 self.events += events.sum::<u64>();
             }
+            Record::Lock(_) => self.locks += 1,
             Record::LeaseEnd(_) | Record::Healthy(_) | Record::Revealed(_) => {}
         }
     }

@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 
-use quorate_checks::explain::explain_any;
+use quorate_checks::explain::explain;
 use quorate_checks::linearizable::Verdict;
 
 use crate::recorder::Tally;
@@ -116,7 +116,7 @@ impl Failure {
 
 /// Returns why a round failed, with an explanation, or `None` if it passed.
 pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
-    let (failure, explanation) = match outcome.checked.as_ref().map(|all| &all.report.order) {
+    let (failure, explanation) = match outcome.checked.as_ref().map(|all| &all.order) {
         Ok(Verdict::Linearizable(_)) => {
             (None, "The recorded client history passed all checks.".to_owned())
         }
@@ -125,9 +125,7 @@ pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
             format!("UNDECIDED whether the history is linearizable: {reason}"),
         ),
         Ok(Verdict::Illegal(rejection)) => (Some(Failure::Violation), rejection.to_string()),
-        Err(finding) => {
-            (Some(Failure::Violation), explain_any(&outcome.history, finding).to_string())
-        }
+        Err(finding) => (Some(Failure::Violation), explain(&outcome.history, finding).to_string()),
     };
     if outcome.violations.is_empty() {
         return Some((failure?, explanation));

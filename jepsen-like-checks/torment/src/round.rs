@@ -12,11 +12,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use quorate_checks::explain::{AnyFinding, Finding};
+use quorate_checks::explain::Violation;
 use quorate_checks::history::{Healthy, History, PutRequest, RangeRequest, Record, Request};
 use quorate_checks::lease::Bounds;
 use quorate_checks::revision::endpoints;
-use quorate_checks::{FullReport, examine_all};
+use quorate_checks::{Report, check};
 use rustix::fs::statvfs;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
@@ -67,7 +67,7 @@ pub struct Outcome {
     /// The number of steps that were executed.
     pub steps: usize,
     /// The result of checking the history.
-    pub checked: Result<FullReport, AnyFinding>,
+    pub checked: Result<Report, Violation>,
     /// Violations that were observed directly, such as a crash.
     pub violations: Vec<String>,
 }
@@ -117,7 +117,6 @@ impl Round {
         let history = History::of(context.recorder.take());
         let history =
             history.map_err(|(_, reason)| format!("the history is malformed: {reason}"))?;
-        let history = history.with_locks(context.recorder.take_locks());
         let bounds = self.guarantees.leases();
         let (history, checked) = tokio::task::spawn_blocking(move || {
             let checked = check_history(&history, bounds);
@@ -221,9 +220,9 @@ impl Round {
 
 /// Runs all checkers, including the endpoint rule, since each incarnation of a member is its own
 /// endpoint.
-fn check_history(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
-    let report = examine_all(history, bounds)?;
-    endpoints(history).map_err(Finding::Order)?;
+fn check_history(history: &History, bounds: Bounds) -> Result<Report, Violation> {
+    let report = check(history, bounds)?;
+    endpoints(history).map_err(Violation::Order)?;
     Ok(report)
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_checks::history::{self, Operation, Outcome, Refusal, Request, TxnOperation};
+use quorate_checks::history::{self, Operation, Outcome, Rejection, Request, TxnOperation};
 use quorate_core::api::Response;
 use quorate_core::api::etcdserverpb::TxnResponse;
 use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
@@ -75,7 +75,7 @@ impl CallOutcomes {
             None => {
                 let (code, message) = ("Unknown".to_owned(), "never applied".to_owned());
                 let returned = history::Micros(end);
-                Outcome::Refused { returned, refusal: Refusal { code, message } }
+                Outcome::Rejected { returned, rejection: Rejection { code, message } }
             }
         }
     }

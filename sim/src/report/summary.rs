@@ -189,7 +189,7 @@ fn scenario(failure: &WorldFailure) -> (String, &[String]) {
 fn conflict(explanation: &str) -> String {
     let paragraphs: Vec<&str> = explanation.split("\n\n").take(2).collect();
     // The history checker starts each explanation with this prefix.
-    paragraphs.join("\n").trim_start_matches("It cannot be: ").to_owned()
+    paragraphs.join("\n").trim_start_matches("Violation: ").to_owned()
 }
 
 impl Summary {

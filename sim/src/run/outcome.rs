@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_checks::explain::{AnyFinding, Explanation};
+use quorate_checks::explain::Explanation;
 use quorate_checks::history::History;
 
 use crate::base::counters::Counters;
@@ -17,7 +17,7 @@ use crate::run::world::LogHistory;
 impl Outcome {
     /// Explains the violation, if what the clients saw shows it.
     #[must_use]
-    pub fn explanation(&self, plan: &Plan) -> Option<Explanation<AnyFinding>> {
+    pub fn explanation(&self, plan: &Plan) -> Option<Explanation> {
         let violated = self.verdict.as_ref().err()?.invariant;
         history::explain(self.history.as_ref()?, plan, violated)
     }

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::super::lock::HeldLock;
 use super::super::record::{Healthy, LeaseEnd, Record, Revealed};
 use super::super::watch::{StreamId, Watch, WatchEnd, WatchMessage, WatchNumber, WatchRequest};
-use super::super::{ClientId, Micros, OpNumber, Operation, Outcome, Refusal, Request, Response};
-use super::problem::{NoLock, Problem};
+use super::super::{ClientId, Micros, OpNumber, Operation, Outcome, Rejection, Request, Response};
+use super::problem::Problem;
 use super::without_line;
 
 /// The kind of record on a line.
@@ -30,17 +30,7 @@ pub enum Kind {
     Healthy,
     /// What a revision changed.
     Revealed,
-}
-
-/// A parsed line. [`Kind`] and [`Record`] are exhaustive, so they cannot gain a variant for locks.
-pub(super) enum Content {
-    Record(Record),
-    Lock(HeldLock),
-}
-
-/// The kind of a line, as detected before parsing it fully.
-enum LineKind {
-    Record(Kind),
+    /// A lock.
     Lock,
 }
 
@@ -59,27 +49,28 @@ impl Kind {
             Self::Revealed => {
                 r#"{"revealed":{"revision":2,"events":[{"kind":"put","kv":{"key":"a","value":"x","create_revision":2,"mod_revision":2,"version":1}}]}}, all on one line"#
             }
+            Self::Lock => {
+                r#"{"lock":{"client":0,"key":"jobs/1f","lease":31,"created":5,"revision":5,"invoked":10,"returned":25,"operations":[7]}}, all on one line"#
+            }
         }
     }
-}
 
-impl LineKind {
     /// Detects the kind from the identifying field. Defaults to an operation.
     fn detect(bytes: &[u8]) -> Self {
         // Nearly all lines start like this, and the fast path avoids parsing them twice.
         if bytes.starts_with(br#"{"op":"#) {
-            return Self::Record(Kind::Operation);
+            return Self::Operation;
         }
         // This also recognizes a truncated line, which cannot be parsed.
         if bytes.starts_with(br#"{"watch":"#) {
-            return Self::Record(Kind::Watch);
+            return Self::Watch;
         }
-        Self::Record(match serde_json::from_slice(bytes) {
-            Ok(KindFields { watch: Some(_), .. }) => Kind::Watch,
-            Ok(KindFields { lease_end: Some(_), .. }) => Kind::LeaseEnd,
-            Ok(KindFields { healthy: Some(_), .. }) => Kind::Healthy,
-            Ok(KindFields { revealed: Some(_), .. }) => Kind::Revealed,
-            Ok(KindFields { lock: Some(_), .. }) => return Self::Lock,
+        match serde_json::from_slice(bytes) {
+            Ok(KindFields { watch: Some(_), .. }) => Self::Watch,
+            Ok(KindFields { lease_end: Some(_), .. }) => Self::LeaseEnd,
+            Ok(KindFields { healthy: Some(_), .. }) => Self::Healthy,
+            Ok(KindFields { revealed: Some(_), .. }) => Self::Revealed,
+            Ok(KindFields { lock: Some(_), .. }) => Self::Lock,
             Ok(KindFields {
                 watch: None,
                 lease_end: None,
@@ -87,8 +78,8 @@ impl LineKind {
                 revealed: None,
                 lock: None,
             })
-            | Err(_) => Kind::Operation,
-        })
+            | Err(_) => Self::Operation,
+        }
     }
 }
 
@@ -100,6 +91,7 @@ impl fmt::Display for Kind {
             Self::LeaseEnd => "a lease removal",
             Self::Healthy => "a healthy interval",
             Self::Revealed => "a revision record",
+            Self::Lock => "a lock",
         })
     }
 }
@@ -115,17 +107,10 @@ struct KindFields {
 }
 
 /// Parses a line.
-pub(super) fn read(bytes: &[u8]) -> Result<Content, Problem> {
-    let kind = match LineKind::detect(bytes) {
-        LineKind::Record(kind) => kind,
-        LineKind::Lock => {
-            let line: LockLine<'_> = serde_json::from_slice(bytes)
-                .map_err(|error| Problem::from(NoLock(without_line(&error))))?;
-            return Ok(Content::Lock(line.lock.into_owned()));
-        }
-    };
+pub(super) fn read(bytes: &[u8]) -> Result<Record, Problem> {
+    let kind = Kind::detect(bytes);
     let parse_error = |error: serde_json::Error| Problem::NoRecord(kind, without_line(&error));
-    Ok(Content::Record(match kind {
+    Ok(match kind {
         Kind::Operation => {
             let line: Line<'_> = serde_json::from_slice(bytes).map_err(parse_error)?;
             Record::Operation(line.into_operation()?)
@@ -134,14 +119,15 @@ pub(super) fn read(bytes: &[u8]) -> Result<Content, Problem> {
             let line: WatchLine<'_> = serde_json::from_slice(bytes).map_err(parse_error)?;
             Record::Watch(line.into_watch())
         }
-        Kind::LeaseEnd | Kind::Healthy | Kind::Revealed => {
+        Kind::LeaseEnd | Kind::Healthy | Kind::Revealed | Kind::Lock => {
             match serde_json::from_slice(bytes).map_err(parse_error)? {
                 Fact::LeaseEnd(end) => Record::LeaseEnd(end.into_owned()),
                 Fact::Healthy(healthy) => Record::Healthy(healthy.into_owned()),
                 Fact::Revealed(revealed) => Record::Revealed(revealed.into_owned()),
+                Fact::Lock(lock) => Record::Lock(lock.into_owned()),
             }
         }
-    }))
+    })
 }
 
 /// A record that is serialized as an object with a single field.
@@ -151,13 +137,7 @@ pub(super) enum Fact<'a> {
     LeaseEnd(Cow<'a, LeaseEnd>),
     Healthy(Cow<'a, Healthy>),
     Revealed(Cow<'a, Revealed>),
-}
-
-/// The serialized form of a lock.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct LockLine<'a> {
-    pub(super) lock: Cow<'a, HeldLock>,
+    Lock(Cow<'a, HeldLock>),
 }
 
 /// The serialized form of a watch.
@@ -224,7 +204,7 @@ pub(super) struct Line<'a> {
 #[serde(rename_all = "snake_case")]
 enum Ending<'a> {
     Ok(Cow<'a, Response>),
-    Refused(Cow<'a, Refusal>),
+    Refused(Cow<'a, Rejection>),
     Unknown(Cow<'a, str>),
 }
 
@@ -239,7 +219,7 @@ impl<'a> From<&'a Operation> for Line<'a> {
             request: Cow::Borrowed(&operation.request),
             outcome: match &operation.outcome {
                 Outcome::Ok { response, .. } => Ending::Ok(Cow::Borrowed(response)),
-                Outcome::Refused { refusal, .. } => Ending::Refused(Cow::Borrowed(refusal)),
+                Outcome::Rejected { rejection, .. } => Ending::Refused(Cow::Borrowed(rejection)),
                 Outcome::Unknown { why } => Ending::Unknown(Cow::Borrowed(why)),
             },
         }
@@ -252,8 +232,8 @@ impl Line<'_> {
             (Ending::Ok(response), Some(returned)) => {
                 Outcome::Ok { returned, response: response.into_owned() }
             }
-            (Ending::Refused(refusal), Some(returned)) => {
-                Outcome::Refused { returned, refusal: refusal.into_owned() }
+            (Ending::Refused(rejection), Some(returned)) => {
+                Outcome::Rejected { returned, rejection: rejection.into_owned() }
             }
             (Ending::Unknown(why), None) => Outcome::Unknown { why: why.into_owned() },
             (Ending::Ok(_) | Ending::Refused(_), None) => return Err(Problem::NoReturn),

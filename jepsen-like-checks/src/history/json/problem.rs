@@ -19,8 +19,7 @@ pub struct ReadError {
 /// What can be wrong with a line.
 #[derive(Debug)]
 pub enum Problem {
-    /// Reading failed. This enum is exhaustive, so [`NoLock`] is also reported here, as
-    /// [`io::ErrorKind::InvalidData`].
+    /// Reading failed.
     Io(io::Error),
     /// The first line is not the header.
     NoHeader(String),
@@ -36,25 +35,6 @@ pub enum Problem {
     ReturnOfUnknown,
     /// The line parses, but violates an invariant of histories.
     Malformed(Malformed),
-}
-
-/// A lock line could not be parsed. Holds the parser's message.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NoLock(pub String);
-
-impl fmt::Display for NoLock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let example = r#"{"lock":{"client":0,"key":"jobs/1f","lease":31,"created":5,"revision":5,"invoked":10,"returned":25,"operations":[7]}}"#;
-        write!(f, "not a lock ({}); expected a single line like {example}", self.0)
-    }
-}
-
-impl std::error::Error for NoLock {}
-
-impl From<NoLock> for Problem {
-    fn from(problem: NoLock) -> Self {
-        Self::Io(io::Error::new(io::ErrorKind::InvalidData, problem))
-    }
 }
 
 impl fmt::Display for ReadError {

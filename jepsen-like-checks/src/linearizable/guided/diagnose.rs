@@ -4,7 +4,7 @@
 //! was rejected, which acknowledged write is missing, and whether the response mixes revisions.
 //! This is off the hot path, so it may be slow.
 
-use super::super::{ContentFault, Flaw, OrderFault, Rejection, Witness};
+use super::super::{ContentFault, Fault, Flaw, OrderFault, Witness};
 use super::gaps::{ObservedKv, for_each_kv};
 use super::index::{HistoryIndex, Source};
 use super::responses::{Mismatch, StoredEntry};
@@ -28,7 +28,7 @@ pub(super) fn no_writer(
     index: &HistoryIndex<'_>,
     revision: i64,
     observed: Option<ObservedKv<'_>>,
-) -> Box<Rejection> {
+) -> Box<Fault> {
     if let Some(ObservedKv { op, kv, .. }) = observed
         && let Some(flaw) = check_origin(index, op, kv)
     {
@@ -75,18 +75,18 @@ fn check_origin(index: &HistoryIndex<'_>, op: usize, kv: &KeyValue) -> Option<Fl
     for operation in index.operations.iter().filter(wrote) {
         match operation.outcome {
             Outcome::Ok { .. } | Outcome::Unknown { .. } => return None,
-            Outcome::Refused { .. } => rejected = Some(operation),
+            Outcome::Rejected { .. } => rejected = Some(operation),
         }
     }
     Some(match rejected {
-        Some(operation) => Flaw::RefusedWriteSeen(kv.clone(), Witness::from(operation)),
+        Some(operation) => Flaw::RejectedWriteSeen(kv.clone(), Witness::from(operation)),
         None => Flaw::NeverWritten(kv.clone()),
     })
 }
 
 impl MismatchContext<'_, '_> {
     /// Converts a mismatch into a violation report.
-    pub(super) fn rejection(&self, mismatch: Mismatch<'_>) -> Box<Rejection> {
+    pub(super) fn fault(&self, mismatch: Mismatch<'_>) -> Box<Fault> {
         let flaw = match mismatch {
             Mismatch::Kv(stored, seen) => self.diagnose_kv(stored, seen),
             Mismatch::PrevKv(stored, seen) => Flaw::WrongPrevKv(self.report(stored), seen.cloned()),

@@ -18,14 +18,14 @@
 use std::cell::LazyCell;
 use std::cmp::Reverse;
 
-use super::super::{OrderFault, Rejection};
+use super::super::{Fault, OrderFault};
 use super::fast_map::FastMap;
 use super::index::{HistoryIndex, ReadExchange, Source};
 use super::order::Order;
 use super::role::Role;
 use crate::history::{Lease, Micros, Operation, Outcome, Request, Response};
 use crate::linearizable::known_leases;
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 use crate::suffix_min::SuffixMin;
 
 /// A compaction that took effect, or may have.
@@ -40,7 +40,7 @@ struct Compaction {
 }
 
 /// Checks compactions, historical reads and error responses.
-pub(super) fn check(index: &HistoryIndex<'_>, order: &Order) -> Result<(), Box<Rejection>> {
+pub(super) fn check(index: &HistoryIndex<'_>, order: &Order) -> Result<(), Box<Fault>> {
     let compactions = compactions(index);
     let acknowledged: Vec<Compaction> =
         compactions.iter().copied().filter(|compaction| compaction.at.is_some()).collect();
@@ -52,18 +52,18 @@ pub(super) fn check(index: &HistoryIndex<'_>, order: &Order) -> Result<(), Box<R
     for (op, reason) in &index.rejected {
         let operation = &index.operations[*op];
         let is_unjustified = match reason {
-            Refused::Compacted => {
+            RejectReason::Compacted => {
                 !may_be_compacted(operation, order, (&compactions, &ceilings), &read_revisions)
             }
-            Refused::LeaseNotFound => is_surely_alive(index, &by_lease, operation),
-            Refused::LeaseExists => is_surely_dead(index, &by_lease, operation),
-            Refused::EmptyKey
-            | Refused::FutureRevision
-            | Refused::KeyNotFound
-            | Refused::ValueProvided
-            | Refused::LeaseProvided
-            | Refused::TtlTooLarge
-            | Refused::DuplicateKey => false,
+            RejectReason::LeaseNotFound => is_surely_alive(index, &by_lease, operation),
+            RejectReason::LeaseExists => is_surely_dead(index, &by_lease, operation),
+            RejectReason::EmptyKey
+            | RejectReason::FutureRevision
+            | RejectReason::KeyNotFound
+            | RejectReason::ValueProvided
+            | RejectReason::LeaseProvided
+            | RejectReason::TtlTooLarge
+            | RejectReason::DuplicateKey => false,
         };
         if is_unjustified {
             let witness = index.witness(Source::Operation(*op));
@@ -78,7 +78,7 @@ fn compactions(index: &HistoryIndex<'_>) -> Vec<Compaction> {
     let compaction = |op: &usize| {
         let (op, operation) = (*op, &index.operations[*op]);
         let Request::Compact(compact) = &operation.request else { return None };
-        if matches!(operation.outcome, Outcome::Refused { .. }) || compact.revision.0 < 0 {
+        if matches!(operation.outcome, Outcome::Rejected { .. }) || compact.revision.0 < 0 {
             return None;
         }
         Some(Compaction {
@@ -99,8 +99,8 @@ fn compactions(index: &HistoryIndex<'_>) -> Vec<Compaction> {
 fn check_ascending(
     index: &HistoryIndex<'_>,
     acknowledged: &[Compaction],
-) -> Result<(), Box<Rejection>> {
-    let fault = |one: &Compaction, other: &Compaction| -> Box<Rejection> {
+) -> Result<(), Box<Fault>> {
+    let fault = |one: &Compaction, other: &Compaction| -> Box<Fault> {
         let (earlier, later) = (Source::Operation(one.op), Source::Operation(other.op));
         OrderFault::MarkWentBack(index.witness(earlier), index.witness(later)).into()
     };
@@ -129,7 +129,7 @@ fn check_ascending(
 fn check_old_reads(
     index: &HistoryIndex<'_>,
     acknowledged: &[Compaction],
-) -> Result<SuffixMin<Micros, i64>, Box<Rejection>> {
+) -> Result<SuffixMin<Micros, i64>, Box<Fault>> {
     let mut read_revisions = Vec::new();
     if acknowledged.is_empty() {
         return Ok(SuffixMin::of(read_revisions));

@@ -21,7 +21,7 @@
 
 use std::collections::HashMap;
 
-use super::super::Rejection;
+use super::super::Fault;
 use super::diagnose;
 use super::index::{Change, HistoryIndex, IndeterminateWrite, LeaseChange};
 use super::keys::{KeyId, Span};
@@ -142,7 +142,7 @@ pub(super) struct Gaps<'h> {
 
 impl<'h> Gaps<'h> {
     /// Finds the gaps, their observed key-values, and the classes that may fill them.
-    pub(super) fn new(index: &HistoryIndex<'h>, order: &Order) -> Result<Self, Box<Rejection>> {
+    pub(super) fn new(index: &HistoryIndex<'h>, order: &Order) -> Result<Self, Box<Fault>> {
         let (classes, pools) = classes(index, order);
         let gaps = gaps(index, &classes)?;
         let mut gaps = Self { gaps, classes, pools };
@@ -151,7 +151,7 @@ impl<'h> Gaps<'h> {
     }
 
     /// Reserves each gap whose observed key-value matches only one class.
-    fn reserve(&mut self, index: &HistoryIndex<'h>) -> Result<(), Box<Rejection>> {
+    fn reserve(&mut self, index: &HistoryIndex<'h>) -> Result<(), Box<Fault>> {
         // Only the replay can determine whether a state-dependent write put a key-value.
         let state_dependent: Vec<ClassId> = self
             .classes
@@ -236,10 +236,7 @@ fn depends_on_values(request: &Request) -> bool {
 }
 
 /// Returns the revisions without an acknowledged write. Fails if too few writes could fill them.
-fn gaps<'h>(
-    index: &HistoryIndex<'h>,
-    classes: &[Class<'h>],
-) -> Result<Vec<Gap<'h>>, Box<Rejection>> {
+fn gaps<'h>(index: &HistoryIndex<'h>, classes: &[Class<'h>]) -> Result<Vec<Gap<'h>>, Box<Fault>> {
     let mut earliest: Vec<i64> =
         classes.iter().flat_map(|class| &class.members).map(|(earliest, _)| *earliest).collect();
     earliest.sort_unstable();

@@ -14,7 +14,7 @@
 //! - An observation's revision is at most its header revision, which is at most `newest`.
 
 use super::super::known_leases::KnownLeases;
-use super::super::{OrderFault, Rejection, Witness};
+use super::super::{Fault, OrderFault, Witness};
 use super::keys::{KeyId, Keys, Span};
 use super::partial_index::{LookupTables, PartialIndex};
 use super::passes::Passes;
@@ -24,7 +24,7 @@ use crate::history::{
     ByteString, DeleteRangeRequest, DeleteRangeResponse, History, Lease, LeaseEnd, Micros,
     Operation, PutRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 
 /// What a write does to the store.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -110,7 +110,7 @@ pub(super) struct HistoryIndex<'h> {
     /// What each operation contributes.
     pub(super) roles: Vec<Role>,
     /// The operations whose error reveals something about the state.
-    pub(super) rejected: Vec<(usize, Refused)>,
+    pub(super) rejected: Vec<(usize, RejectReason)>,
     /// Compaction requests.
     pub(super) compactions: Vec<usize>,
     /// Operations that grant, need or revoke a lease.
@@ -121,7 +121,7 @@ pub(super) struct HistoryIndex<'h> {
 
 impl<'h> HistoryIndex<'h> {
     /// Sorts the operations, and rejects responses that are invalid in any state.
-    pub(super) fn new(history: &'h History, passes: Passes) -> Result<Self, Box<Rejection>> {
+    pub(super) fn new(history: &'h History, passes: Passes) -> Result<Self, Box<Fault>> {
         let operations = history.operations();
         let (known_leases, keys) =
             passes.join(|| KnownLeases::of(history), || Keys::new(operations));

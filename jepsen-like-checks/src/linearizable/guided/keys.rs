@@ -61,7 +61,7 @@ impl<'h> Keys<'h> {
     pub(super) fn new(operations: &'h [Operation]) -> Self {
         let mut ids = FastMap::default();
         for operation in operations {
-            if !matches!(operation.outcome, Outcome::Refused { .. }) {
+            if !matches!(operation.outcome, Outcome::Rejected { .. }) {
                 put_keys(&operation.request, &mut |key| {
                     ids.insert(key, 0);
                 });

@@ -14,11 +14,11 @@
 //! revision existed when it returned, which constrains later operations. An indeterminate write has
 //! no position; the sweep records its earliest possible revision.
 
-use super::super::{OrderFault, Rejection};
+use super::super::{Fault, OrderFault};
 use super::index::{HistoryIndex, Source};
 use super::role::Role;
 use crate::history::{Micros, Operation, Request, Revision};
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 use crate::suffix_min::SuffixMin;
 
 /// A point in revision order: a revision's write, or just after it.
@@ -78,7 +78,7 @@ impl Order {
 }
 
 /// Checks that revisions and times agree on the order of all operations.
-pub(super) fn check(index: &HistoryIndex<'_>) -> Result<Order, Box<Rejection>> {
+pub(super) fn check(index: &HistoryIndex<'_>) -> Result<Order, Box<Fault>> {
     let (returns, invocations) = index.passes.join(|| returns(index), || sorted_invocations(index));
     let mut returned = returns.iter().peekable();
     let mut highest: Option<&Return> = None;
@@ -98,7 +98,7 @@ pub(super) fn check(index: &HistoryIndex<'_>) -> Result<Order, Box<Rejection>> {
     let revoked = index.lease_changes.iter().any(|lease_change| !lease_change.is_grant);
     let seen = if revoked { seen(&returns) } else { Vec::new() };
     let has_compacted_error =
-        index.rejected.iter().any(|(_, reason)| *reason == Refused::Compacted);
+        index.rejected.iter().any(|(_, reason)| *reason == RejectReason::Compacted);
     let ceilings = if has_compacted_error { ceilings(index, &invocations) } else { Vec::new() };
     Ok(Order { floors, seen: SuffixMin::of(seen), ceilings: SuffixMin::of(ceilings) })
 }
@@ -167,11 +167,7 @@ fn sorted_invocations(index: &HistoryIndex<'_>) -> Vec<Invocation> {
 }
 
 /// Checks an operation against the highest position that had returned before its invocation.
-fn check_position(
-    index: &HistoryIndex<'_>,
-    highest: &Return,
-    op: usize,
-) -> Result<(), Box<Rejection>> {
+fn check_position(index: &HistoryIndex<'_>, highest: &Return, op: usize) -> Result<(), Box<Fault>> {
     let (earlier, later) =
         (|| index.witness(highest.source), || index.witness(Source::Operation(op)));
     let fault = match index.roles[op] {
@@ -186,7 +182,7 @@ fn check_position(
             OrderFault::StaleRead { earlier: earlier(), read: later() }
         }
         Role::RejectedAsFuture(requested) if requested <= highest.position.revision => {
-            OrderFault::UnjustRefusal { earlier: earlier(), read: later() }
+            OrderFault::UnjustRejection { earlier: earlier(), read: later() }
         }
         Role::Write(_) | Role::Read(_) | Role::RejectedAsFuture(_) => return Ok(()),
         Role::SerializableRead(_) | Role::IndeterminateWrite | Role::Irrelevant => return Ok(()),

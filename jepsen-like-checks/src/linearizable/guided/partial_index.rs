@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::super::known_leases::{self, KnownLeases};
-use super::super::{OrderFault, Rejection, Witness};
+use super::super::{Fault, OrderFault, Witness};
 use super::index::{
     Change, IndeterminateWrite, LeaseChange, Observation, ReadExchange, Source, Write,
 };
@@ -17,7 +17,7 @@ use crate::history::{
     Exchange, LeaseEnd, Operation, PutRequest, RangeRequest, RangeResponse, Request, Revision,
     TxnOperation, TxnResult,
 };
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 
 /// The keys and leases of the whole history.
 #[derive(Clone, Copy)]
@@ -35,7 +35,7 @@ pub(super) struct PartialIndex<'h> {
     pub(super) indeterminate_writes: Vec<IndeterminateWrite<'h>>,
     pub(super) lease_changes: Vec<LeaseChange>,
     pub(super) roles: Vec<Role>,
-    pub(super) rejected: Vec<(usize, Refused)>,
+    pub(super) rejected: Vec<(usize, RejectReason)>,
     pub(super) compactions: Vec<usize>,
     pub(super) lease_users: Vec<usize>,
     pub(super) newest: i64,
@@ -47,7 +47,7 @@ impl<'h> PartialIndex<'h> {
         operations: &'h [Operation],
         part: Range<usize>,
         tables: LookupTables<'_, 'h>,
-    ) -> Result<Self, Box<Rejection>> {
+    ) -> Result<Self, Box<Fault>> {
         let size = part.len();
         let mut sorted = Self {
             txn_keys: TxnKeys::with_capacity(size),
@@ -91,7 +91,7 @@ impl<'h> PartialIndex<'h> {
         &mut self,
         number: usize,
         end: &'h LeaseEnd,
-    ) -> Result<(), Box<Rejection>> {
+    ) -> Result<(), Box<Fault>> {
         let Some(revision) = end.revision else { return Ok(()) };
         let source = Source::RecordedEnd(number);
         if revision.0 < 2 {
@@ -109,7 +109,7 @@ impl<'h> PartialIndex<'h> {
         op: usize,
         operation: &'h Operation,
         tables: LookupTables<'_, 'h>,
-    ) -> Result<(), Box<Rejection>> {
+    ) -> Result<(), Box<Fault>> {
         let reason = tables.known_leases.informative_error(operation);
         let role = Role::of(operation, reason);
         self.roles.push(role);

@@ -8,7 +8,7 @@
 //!
 //! The verdict and the reported violation are the same either way.
 
-use super::super::Rejection;
+use super::super::Fault;
 
 /// How to run two independent passes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,16 +25,17 @@ const PARALLEL_THRESHOLD: usize = 100_000;
 
 impl Passes {
     /// Chooses the mode for a history of the given size.
-    pub(super) fn for_size(operations: usize) -> Self {
+    #[must_use]
+    pub fn for_size(operations: usize) -> Self {
         if operations < PARALLEL_THRESHOLD { Self::InTurn } else { Self::AtOnce }
     }
 
     /// Runs two passes. If both fail, returns the error of the first.
     pub(super) fn try_join<A: Send, B>(
         self,
-        one: impl FnOnce() -> Result<A, Box<Rejection>> + Send,
-        other: impl FnOnce() -> Result<B, Box<Rejection>>,
-    ) -> Result<(A, B), Box<Rejection>> {
+        one: impl FnOnce() -> Result<A, Box<Fault>> + Send,
+        other: impl FnOnce() -> Result<B, Box<Fault>>,
+    ) -> Result<(A, B), Box<Fault>> {
         match self {
             Self::InTurn => Ok((one()?, other()?)),
             Self::AtOnce => {

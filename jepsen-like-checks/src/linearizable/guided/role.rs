@@ -1,12 +1,12 @@
 //! Classifies each operation by its role in the check, and rejects responses that are invalid in
 //! any state.
 
-use super::super::{OrderFault, Rejection, Witness};
+use super::super::{Fault, OrderFault, Witness};
 use crate::history::{
     Exchange, Operation, Outcome, PutRequest, Request, Response, Revision, TxnOperation, TxnResult,
     changed,
 };
-use crate::model::kv::{MAX_TTL, Refused};
+use crate::model::kv::{MAX_TTL, RejectReason};
 use crate::model::txn;
 
 /// What an operation reveals about the order of revisions.
@@ -28,7 +28,7 @@ pub(super) enum Role {
 
 impl Role {
     /// Classifies an operation. `reason` is its error, if that reveals something about the state.
-    pub(super) fn of(operation: &Operation, reason: Option<Refused>) -> Self {
+    pub(super) fn of(operation: &Operation, reason: Option<RejectReason>) -> Self {
         let request = &operation.request;
         match &operation.outcome {
             Outcome::Ok { response, .. } => {
@@ -41,11 +41,11 @@ impl Role {
                     Self::Read(revision)
                 }
             }
-            Outcome::Refused { .. } => match (reason, request) {
-                (Some(Refused::FutureRevision), Request::Range(range)) => range
+            Outcome::Rejected { .. } => match (reason, request) {
+                (Some(RejectReason::FutureRevision), Request::Range(range)) => range
                     .revision
                     .map_or(Self::Irrelevant, |requested| Self::RejectedAsFuture(requested.0)),
-                (Some(Refused::FutureRevision), Request::Compact(compact)) => {
+                (Some(RejectReason::FutureRevision), Request::Compact(compact)) => {
                     Self::RejectedAsFuture(compact.revision.0)
                 }
                 (Some(_) | None, _) => Self::Irrelevant,
@@ -81,7 +81,7 @@ impl Role {
 }
 
 /// Checks that some state can produce the operation's response.
-pub(super) fn check_possible(operation: &Operation, role: Role) -> Result<(), Box<Rejection>> {
+pub(super) fn check_possible(operation: &Operation, role: Role) -> Result<(), Box<Fault>> {
     let (revision, min_revision) = match role {
         Role::Write(revision) => (revision, 2),
         Role::Read(revision) | Role::SerializableRead(revision) => (revision, 1),
@@ -92,7 +92,7 @@ pub(super) fn check_possible(operation: &Operation, role: Role) -> Result<(), Bo
         return Err(OrderFault::RevisionOutOfRange(witness, Revision(min_revision)).into());
     }
     if let Some(reason) = required_error(operation, revision) {
-        return Err(OrderFault::MustBeRefused(Witness::from(operation), reason).into());
+        return Err(OrderFault::MustBeRejected(Witness::from(operation), reason).into());
     }
     match operation.exchange() {
         Some(Exchange::Txn(requested, response))
@@ -112,32 +112,34 @@ pub(super) fn check_possible(operation: &Operation, role: Role) -> Result<(), Bo
 }
 
 /// Returns the error that a request must have received at `revision`, regardless of the state.
-fn required_error(operation: &Operation, revision: i64) -> Option<Refused> {
+fn required_error(operation: &Operation, revision: i64) -> Option<RejectReason> {
     let request = &operation.request;
     if request.keys().is_some_and(|keys| keys.first().is_empty()) {
-        return Some(Refused::EmptyKey);
+        return Some(RejectReason::EmptyKey);
     }
     match request {
         Request::Put(PutRequest { ignore_value: true, value, .. }) if !value.is_empty() => {
-            Some(Refused::ValueProvided)
+            Some(RejectReason::ValueProvided)
         }
         Request::Put(PutRequest { ignore_lease: true, lease: Some(_), .. }) => {
-            Some(Refused::LeaseProvided)
+            Some(RejectReason::LeaseProvided)
         }
         Request::Range(range) => range
             .revision
             .is_some_and(|requested| requested.0 > revision)
-            .then_some(Refused::FutureRevision),
-        Request::Compact(compact) if compact.revision.0 < 0 => Some(Refused::Compacted),
-        Request::Compact(compact) if compact.revision.0 > revision => Some(Refused::FutureRevision),
-        Request::LeaseGrant(grant) => (grant.ttl > MAX_TTL).then_some(Refused::TtlTooLarge),
+            .then_some(RejectReason::FutureRevision),
+        Request::Compact(compact) if compact.revision.0 < 0 => Some(RejectReason::Compacted),
+        Request::Compact(compact) if compact.revision.0 > revision => {
+            Some(RejectReason::FutureRevision)
+        }
+        Request::LeaseGrant(grant) => (grant.ttl > MAX_TTL).then_some(RejectReason::TtlTooLarge),
         Request::Txn(txn) => match (txn::check(txn), operation.response()) {
             (Err(reason), _) => Some(reason),
             (Ok(()), Some(Response::Txn(response))) => {
                 let before = revision - i64::from(changed(&response.responses));
                 let branch = txn.branch(response.succeeded);
                 reads_future_revision(branch, &response.responses, before)
-                    .then_some(Refused::FutureRevision)
+                    .then_some(RejectReason::FutureRevision)
             }
             (Ok(()), _) => None,
         },

@@ -19,7 +19,7 @@
 //! - `placed`, `chosen` and `candidates` agree: each class has as many used writes as placed ones.
 //! - The search is complete: it reports a mismatch only if no placement exists.
 
-use super::super::Rejection;
+use super::super::Fault;
 use super::candidate_writes::{Candidate, CandidateWrites};
 use super::conflict::Conflict;
 use super::diagnose::MismatchContext;
@@ -45,7 +45,7 @@ pub(super) enum SearchResult {
     /// Every way to fill the gaps contradicts a response. `tried` is true if the search
     /// backtracked.
     Disagreed {
-        closest: Box<Rejection>,
+        closest: Box<Fault>,
         tried: bool,
     },
     BudgetExhausted,
@@ -85,7 +85,7 @@ pub(super) struct Search<'c, 'h> {
     /// candidates.
     placed: Vec<(i64, Source)>,
     chosen: Vec<Candidate>,
-    closest: Option<(i64, Box<Rejection>)>,
+    closest: Option<(i64, Box<Fault>)>,
     tried: bool,
     steps: u64,
 }
@@ -416,7 +416,7 @@ impl<'c, 'h> Search<'c, 'h> {
         if self.closest.as_ref().is_none_or(|(furthest, _)| *furthest < self.revision) {
             let Self { index, ref state, ref placed, .. } = *self;
             let context = MismatchContext { index, state, source, at, placed };
-            self.closest = Some((self.revision, context.rejection(mismatch)));
+            self.closest = Some((self.revision, context.fault(mismatch)));
         }
         let keys = match mismatch {
             Mismatch::Kv(stored, seen) | Mismatch::PrevKv(stored, seen) => {

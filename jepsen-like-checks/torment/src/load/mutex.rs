@@ -66,7 +66,7 @@ impl Contender {
         let key = ByteString::from(format!("{NAME}/{:x}", lease.id()));
         if let Some(mut lock) = self.lock(&key, lease).await {
             self.use_lock(&mut lock).await;
-            self.context.recorder.record_lock(lock);
+            self.context.recorder.record(Record::Lock(lock));
             if self.random.chance(70) {
                 self.unlock(&key).await;
             }

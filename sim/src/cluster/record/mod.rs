@@ -83,7 +83,9 @@ impl fmt::Display for Shown<'_> {
             Some(Outcome::Ok { response, .. }) => {
                 write!(f, "ok at revision {}", response.revision().0)
             }
-            Some(Outcome::Refused { refusal, .. }) => write!(f, "refused: {}", refusal.message),
+            Some(Outcome::Rejected { rejection, .. }) => {
+                write!(f, "refused: {}", rejection.message)
+            }
             Some(Outcome::Unknown { why }) => write!(f, "unknown: {why}"),
         }
     }

@@ -73,8 +73,8 @@ fn failed(failure: Failure, now: Micros) -> Outcome {
 }
 
 fn rejected(code: Code, message: &str, now: Micros) -> Outcome {
-    let refusal = history::Refusal { code: format!("{code:?}"), message: message.to_owned() };
-    Outcome::Refused { returned: history::Micros(now), refusal }
+    let rejection = history::Rejection { code: format!("{code:?}"), message: message.to_owned() };
+    Outcome::Rejected { returned: history::Micros(now), rejection }
 }
 
 fn put(resp: &api::PutResponse) -> history::PutResponse {

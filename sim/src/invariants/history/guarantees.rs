@@ -5,7 +5,7 @@
 //!   every lease --> its lifetime and its keys, allowing for the plan's clock faults
 //! ```
 
-use quorate_checks::explain::{AnyFinding, Finding};
+use quorate_checks::explain;
 use quorate_checks::history::{History, Micros};
 use quorate_checks::lease::{self, Bounds};
 use quorate_checks::lock;
@@ -24,7 +24,7 @@ const STEP: u64 = 20 * MILLI;
 const PPM_PER_MILLE: u64 = 1000;
 
 /// A violated invariant, and the evidence.
-type Violated = (Invariant, AnyFinding);
+type Violated = (Invariant, explain::Violation);
 
 /// Checks all guarantees of watches.
 pub fn watches(history: &History, counters: &mut Counters) -> Result<(), Violation> {
@@ -61,18 +61,19 @@ pub fn first_violation(history: &History, plan: &Plan) -> Option<Violated> {
 
 fn check_watches(history: &History) -> Result<watch::Counters, Violated> {
     watch::check(history)
-        .map_err(|fault| (guarantee(fault.guarantee), Finding::Watch(fault).into()))
+        .map_err(|fault| (guarantee(fault.guarantee), explain::Violation::Watch(fault)))
 }
 
 fn check_leases(history: &History, plan: &Plan) -> Result<lease::Counters, Violated> {
     let bounds = bounds(plan);
-    let to_finding =
-        |fault: Box<lease::Fault>| (lease_rule(fault.rule), Finding::Lease(fault, bounds).into());
+    let to_finding = |fault: Box<lease::Fault>| {
+        (lease_rule(fault.rule), explain::Violation::Lease(fault, bounds))
+    };
     lease::check(history, bounds).map_err(to_finding)
 }
 
 fn check_locks(history: &History) -> Result<lock::Counters, Violated> {
-    lock::check(history).map_err(|fault| (lock_rule(fault.rule), AnyFinding::Lock(fault)))
+    lock::check(history).map_err(|fault| (lock_rule(fault.rule), explain::Violation::Lock(fault)))
 }
 
 fn violation((invariant, finding): Violated) -> Violation {

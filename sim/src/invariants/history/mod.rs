@@ -10,8 +10,9 @@
 
 mod guarantees;
 
-use quorate_checks::explain::{AnyFinding, Explanation, Finding, explain_any};
+use quorate_checks::explain::{self, Explanation};
 use quorate_checks::history::{History, Operation, Record};
+use quorate_checks::linearizable::guided::Passes;
 use quorate_checks::linearizable::{Budget, Verdict, guided, wgl};
 use quorate_checks::revision::{endpoints, sessions};
 
@@ -95,20 +96,16 @@ pub fn cause_of_delay(history: &History, violation: Violation) -> Violation {
 /// Explains how a history violates an invariant. Returns `None` if the history does not show the
 /// violation, or only with outcomes from the Raft log.
 #[must_use]
-pub fn explain(
-    history: &History,
-    plan: &Plan,
-    violated: Invariant,
-) -> Option<Explanation<AnyFinding>> {
+pub fn explain(history: &History, plan: &Plan, violated: Invariant) -> Option<Explanation> {
     let (found, finding) =
         guarantees::first_violation(history, plan).or_else(|| order_violation(history))?;
-    (found == violated).then(|| explain_any(history, &finding))
+    (found == violated).then(|| explain::explain(history, &finding))
 }
 
-fn order_violation(history: &History) -> Option<(Invariant, AnyFinding)> {
+fn order_violation(history: &History) -> Option<(Invariant, explain::Violation)> {
     match check_guided(history) {
-        Verdict::Illegal(rejection) => {
-            Some((Invariant::Linearizability, Finding::Order(rejection).into()))
+        Verdict::Illegal(fault) => {
+            Some((Invariant::Linearizability, explain::Violation::Order(fault)))
         }
         Verdict::Linearizable(_) | Verdict::Unknown(_) => None,
     }
@@ -128,15 +125,15 @@ fn with_log_outcomes(
 fn check_guided(history: &History) -> Verdict {
     // Each boot of a member is a separate endpoint, because its store may be older after a restart.
     match sessions(history).and_then(|_| endpoints(history)) {
-        Ok(_) => guided::judge(history, BUDGET),
-        Err(rejection) => Verdict::Illegal(rejection),
+        Ok(_) => guided::check(history, BUDGET, Passes::InTurn),
+        Err(fault) => Verdict::Illegal(fault),
     }
 }
 
 fn check_wgl(history: &History, counters: &mut Counters) -> Result<(), Violation> {
-    match wgl::judge(history, WGL_BUDGET) {
-        Verdict::Illegal(rejection) => {
-            return not_linearizable(format!("the second checker reports: {rejection}"));
+    match wgl::check(history, WGL_BUDGET) {
+        Verdict::Illegal(fault) => {
+            return not_linearizable(format!("the second checker reports: {fault}"));
         }
         Verdict::Linearizable(_) => counters.count(Counter::CrossChecks),
         Verdict::Unknown(_) => {}

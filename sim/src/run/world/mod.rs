@@ -321,7 +321,8 @@ fn take_history(cluster: &mut Cluster, mut workloads: Workloads) -> Result<Histo
         records.push(Record::Healthy(Healthy { from, until: history::Micros(cluster.now) }));
     }
     records.extend(workloads.locks.record.into_iter().map(Record::Operation));
-    Ok(invariants::history::history(records)?.with_locks(workloads.locks.clients.held))
+    records.extend(workloads.locks.clients.held.into_iter().map(Record::Lock));
+    invariants::history::history(records)
 }
 
 fn check_history(cluster: &mut Cluster, history: &History) -> Check {

@@ -298,7 +298,7 @@ impl Clients {
         cluster.log(format_args!("c{client} #{number} {}", record::Shown(&outcome)));
         cluster.out.count(match outcome {
             Some(Outcome::Ok { .. }) | None => Counter::Responses,
-            Some(Outcome::Refused { .. }) => Counter::Rejections,
+            Some(Outcome::Rejected { .. }) => Counter::Rejections,
             Some(Outcome::Unknown { .. }) => Counter::Unknown,
         });
         let endpoint = pending.endpoint;

@@ -72,7 +72,7 @@ impl OpenOperation {
     fn record(&self, mut outcome: Outcome) -> Option<Record> {
         let request = record::request(&modeled(self.request.clone())?)?;
         match (&request, &mut outcome) {
-            (_, Outcome::Refused { .. }) => return None,
+            (_, Outcome::Rejected { .. }) => return None,
             (
                 history::Request::Range(range),
                 Outcome::Ok { response: history::Response::Range(found), .. },

@@ -10,7 +10,7 @@ use crate::history::{
     ByteString, ClientId, KeyValue, Lease, LeaseEnd, Micros, OpNumber, Operation, Response,
     Revision,
 };
-use crate::model::kv::Refused;
+use crate::model::kv::RejectReason;
 
 /// The operation or lease expiration that proves a fact.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,7 +58,7 @@ impl From<&LeaseEnd> for Witness {
 
 /// The reason why a history is not linearizable.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Rejection {
+pub enum Fault {
     /// Times and revisions contradict each other.
     Order(OrderFault),
     /// A response does not match the state at its revision.
@@ -66,7 +66,7 @@ pub enum Rejection {
     /// Every way to fill the gaps in the revisions contradicts a response. Holds the number of
     /// indeterminate writes and possible lease expirations, and the contradiction in the attempt
     /// that got furthest.
-    NoPlacement(usize, Box<Rejection>),
+    NoPlacement(usize, Box<Fault>),
     /// The WGL search found no valid order.
     NoOrder {
         /// Operations that must be placed.
@@ -84,9 +84,9 @@ pub enum OrderFault {
     /// A response's revision is below this minimum.
     RevisionOutOfRange(Witness, Revision),
     /// A request succeeded, although it must fail with this error in every state.
-    MustBeRefused(Witness, Refused),
+    MustBeRejected(Witness, RejectReason),
     /// A read failed with "future revision", although that revision had already been observed.
-    UnjustRefusal {
+    UnjustRejection {
         /// Saw that revision or a newer one, and returned before the read was invoked.
         earlier: Witness,
         /// The rejected read.
@@ -131,7 +131,7 @@ pub enum OrderFault {
     /// A grant returned this lease and TTL, which do not match the request.
     WrongGrant(Witness, Lease, i64),
     /// A request failed with an error that did not apply at any time while it was in flight.
-    NoReason(Witness, Refused),
+    NoReason(Witness, RejectReason),
     /// The second compaction succeeded, although the first had already reached its revision.
     MarkWentBack(Witness, Witness),
     /// A read of a revision that had been compacted.
@@ -171,7 +171,7 @@ pub enum Flaw {
     /// A key-value that no put in the history wrote.
     NeverWritten(KeyValue),
     /// A key-value that only a rejected put could have written.
-    RefusedWriteSeen(KeyValue, Witness),
+    RejectedWriteSeen(KeyValue, Witness),
     /// The response misses this write, and has an older key-value or none.
     LostWrite(Witness, Option<KeyValue>),
     /// Two key-values that never coexisted: one was replaced before the other was written.
@@ -219,7 +219,7 @@ pub enum Flaw {
     KeysOfLease(Lease, Vec<ByteString>),
 }
 
-impl Rejection {
+impl Fault {
     /// Returns the numbers of the conflicting operations, sorted.
     #[must_use]
     pub fn operations(&self) -> Vec<OpNumber> {
@@ -256,12 +256,12 @@ impl OrderFault {
     pub fn witnesses(&self) -> Vec<&Witness> {
         match self {
             Self::RevisionOutOfRange(op, _)
-            | Self::MustBeRefused(op, _)
+            | Self::MustBeRejected(op, _)
             | Self::NobodyWrote(_, op)
             | Self::WrongShape(op)
             | Self::WrongGrant(op, ..)
             | Self::NoReason(op, _) => vec![op],
-            Self::UnjustRefusal { earlier, read } | Self::StaleRead { earlier, read } => {
+            Self::UnjustRejection { earlier, read } | Self::StaleRead { earlier, read } => {
                 vec![earlier, read]
             }
             Self::CompactedRead { compaction, read } => vec![compaction, read],
@@ -279,7 +279,7 @@ impl ContentFault {
     #[must_use]
     pub fn witnesses(&self) -> Vec<&Witness> {
         match &self.flaw {
-            Flaw::RefusedWriteSeen(_, other) | Flaw::LostWrite(other, _) => vec![&self.op, other],
+            Flaw::RejectedWriteSeen(_, other) | Flaw::LostWrite(other, _) => vec![&self.op, other],
             Flaw::NeverWritten(_)
             | Flaw::MixedRevisions { .. }
             | Flaw::NewerThanRevision(_)
@@ -302,14 +302,14 @@ impl ContentFault {
     }
 }
 
-impl From<OrderFault> for Box<Rejection> {
+impl From<OrderFault> for Box<Fault> {
     fn from(fault: OrderFault) -> Self {
-        Self::new(Rejection::Order(fault))
+        Self::new(Fault::Order(fault))
     }
 }
 
-impl From<ContentFault> for Box<Rejection> {
+impl From<ContentFault> for Box<Fault> {
     fn from(fault: ContentFault) -> Self {
-        Self::new(Rejection::Content(fault))
+        Self::new(Fault::Content(fault))
     }
 }
