@@ -2,7 +2,7 @@
 //!
 //! A *model world* drives one component of the core with inputs generated from a seed, and compares
 //! it with a reference model. It takes about a millisecond, and panics if a check fails. The tests
-//! in `core/tests/suite` run each world with fixed seeds; the simulator runs [`worlds::CATALOG`]
+//! in `core/tests/suite` run each world with fixed seeds; the simulator runs [`worlds::ALL`]
 //! with the seeds of a sweep.
 //!
 //! Apart from [`worlds`] and [`narration`], this crate is internal to the workspace and has no stable API.

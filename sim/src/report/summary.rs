@@ -216,7 +216,7 @@ impl Summary {
         next: String,
     ) -> Self {
         let world = SmallWorld::Startup;
-        let guarantee = world.guarantee().map_or(guarantee(violation), |it| (world.name(), it));
+        let guarantee = (world.name(), world.guarantee());
         let mut summary = Self::new(guarantee, &violation.what, next);
         summary.paragraph(
             "Plan:",
@@ -240,8 +240,7 @@ impl Summary {
             SmallWorld::Model(_) => format!("make sim SEED={seed} WORLD='{name}'{bug}"),
             SmallWorld::Startup => format!("make startup SEED={seed}{bug}"),
         };
-        let guarantee =
-            failure.world.guarantee().map_or(guarantee(&failure.violation), |it| (name, it));
+        let guarantee = (name, failure.world.guarantee());
         let mut summary = Self::new(guarantee, &failure.actual, next);
         let (scenario, steps) = scenario(failure);
         summary.paragraph("Scenario:", &scenario, 10);

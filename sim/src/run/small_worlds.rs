@@ -11,7 +11,7 @@
 use std::sync::mpsc;
 
 use quorate_testkit::narration::{NEW_RUN, with_reader};
-use quorate_testkit::worlds::{CATALOG, World};
+use quorate_testkit::worlds::{self, World};
 
 use crate::base::bug::{Bug, bug_variable};
 use crate::base::trace::Reader;
@@ -52,7 +52,7 @@ pub fn try_small_worlds(seed: u64) -> Result<(), Violation> {
 
 impl SmallWorld {
     fn models() -> impl Iterator<Item = Self> {
-        CATALOG.iter().map(|entry| Self::Model(entry.world))
+        worlds::ALL.iter().copied().map(Self::Model)
     }
 
     fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
@@ -63,21 +63,17 @@ impl SmallWorld {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::Model((name, _)) => name,
+            Self::Model(world) => world.name,
             Self::Startup => "startup plan",
         }
     }
 
-    /// What the world checks, in one line; `None` for a model world that the caller has defined.
+    /// What the world checks, in one line.
     #[must_use]
-    pub fn guarantee(self) -> Option<&'static str> {
+    pub fn guarantee(self) -> &'static str {
         match self {
-            Self::Model((name, _)) => {
-                CATALOG.iter().find(|it| it.world.0 == name).map(|it| it.guarantee)
-            }
-            Self::Startup => {
-                Some("current members serve every acknowledged write, and stale ones exit")
-            }
+            Self::Model(world) => world.guarantee,
+            Self::Startup => "current members serve every acknowledged write, and stale ones exit",
         }
     }
 
@@ -97,9 +93,9 @@ impl SmallWorld {
     /// Like [`Self::run`], but the error is only what the world observed.
     fn check(self, seed: u64, mut reader: Option<Reader>) -> Result<(), String> {
         match self {
-            Self::Model((_, world)) => panics::catch(|| match reader {
-                Some(reader) => with_reader(reader, || world(seed)),
-                None => world(seed),
+            Self::Model(world) => panics::catch(|| match reader {
+                Some(reader) => with_reader(reader, || (world.run)(seed)),
+                None => (world.run)(seed),
             }),
             Self::Startup => {
                 let plan = StartupPlan::draw(seed);
@@ -112,15 +108,13 @@ impl SmallWorld {
     }
 
     fn violation(self, seed: u64, actual: &str) -> Violation {
-        let guarantee =
-            self.guarantee().map(|it| format!("{it}\n  violated: ")).unwrap_or_default();
         let shrink = match self {
             Self::Model(_) => String::new(),
             Self::Startup => {
                 format!("\n  shrink: make startup SEED={seed}{}", bug_variable(Bug::active()))
             }
         };
-        let what = format!("{}: {guarantee}{actual}{shrink}", self.name());
+        let what = format!("{}: {}\n  violated: {actual}{shrink}", self.name(), self.guarantee());
         Violation::new(Invariant::SmallWorlds, what)
     }
 }

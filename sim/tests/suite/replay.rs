@@ -9,7 +9,7 @@ use quorate_sim::plan::Plan;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 use quorate_sim::run::{Engine, simulate};
 use quorate_testkit::narration::NEW_RUN;
-use quorate_testkit::worlds::ALL;
+use quorate_testkit::worlds::{ALL, World};
 
 const FAILING_LINE: u32 = line!() + 2;
 fn fail() {
@@ -48,15 +48,16 @@ fn every_small_world_narrates_its_steps_deterministically() {
 
 #[test]
 fn a_failure_has_only_the_steps_of_the_run_that_failed() {
-    let passing = SmallWorld::Model(("retries", quorate_testkit::retries::world));
-    let failing = SmallWorld::Model(("broken", |seed| {
+    let model = |name, run| SmallWorld::Model(World { name, run, guarantee: "it passes" });
+    let passing = model("retries", quorate_testkit::retries::world);
+    let failing = model("broken", |seed| {
         quorate_testkit::retries::world(seed);
         fail();
-    }));
+    });
     assert!(WorldFailure::find([passing], 1).is_none());
 
     let failure = WorldFailure::find([SmallWorld::Model(ALL[0]), failing, passing], 1).unwrap();
-    assert_eq!(failure.violation.what, format!("broken: {}", message()));
+    assert_eq!(failure.violation.what, format!("broken: it passes\n  violated: {}", message()));
     assert!(steps(passing, 1).ends_with(&failure.steps));
     assert_eq!(failure.steps.iter().rposition(|step| step.starts_with(NEW_RUN)), Some(0));
 
@@ -81,7 +82,7 @@ fn a_failed_startup_plan_has_its_location_and_its_own_shrink_command() {
 
 #[test]
 fn the_command_line_runs_a_world_by_name() {
-    let args = ["run", "--seed", "1", "--world", ALL[0].0];
+    let args = ["run", "--seed", "1", "--world", ALL[0].name];
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim")).args(args).output().unwrap();
     let expected = steps(SmallWorld::Model(ALL[0]), 1).join("\n") + "\nverdict: everything held\n";
     assert!(output.status.success());

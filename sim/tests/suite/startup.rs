@@ -8,6 +8,7 @@ use quorate_sim::base::violation::Invariant;
 use quorate_sim::run::small_worlds::SmallWorld;
 use quorate_sim::run::startup::StartupPlan;
 use quorate_testkit::migration::{Mistake, world_with};
+use quorate_testkit::worlds::{ALL, World};
 
 /// Runs a plan that must pass, and returns its events.
 fn events(plan: &StartupPlan) -> String {
@@ -245,13 +246,12 @@ fn the_reference_lists_exactly_the_keywords_of_the_parser() {
 
 #[test]
 fn the_verdict_of_a_small_world_begins_with_its_guarantee() {
-    assert!(SmallWorld::all().all(|world| world.guarantee().is_some()));
-    let broken = SmallWorld::Model(("migration from etcd", |seed| {
-        world_with(seed, Some(Mistake::IgnoresCommitted));
-    }));
+    let world = *ALL.iter().find(|world| world.name == "migration from etcd").unwrap();
+    let run = |seed| _ = world_with(seed, Some(Mistake::IgnoresCommitted));
+    let broken = SmallWorld::Model(World { run, ..world });
     let verdict = (0..2000).find_map(|seed| broken.run(seed, None).err()).unwrap().what;
     let (first, second) = verdict.split_once('\n').unwrap();
-    assert_eq!(first, format!("migration from etcd: {}", broken.guarantee().unwrap()));
+    assert_eq!(first, format!("migration from etcd: {}", world.guarantee));
     assert!(second.contains("; expected "), "{verdict}");
 }
 

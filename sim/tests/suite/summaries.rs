@@ -6,6 +6,7 @@ use std::process::Command;
 use quorate_sim::base::violation::{Invariant, Violation};
 use quorate_sim::report::summary::{MAX_LINES, Summary};
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
+use quorate_testkit::worlds::World;
 
 /// This plan fails without a planted bug.
 const UNFENCED: &str = "../traces/seen/a_lock_without_fencing.plan";
@@ -98,8 +99,8 @@ fn a_failed_assertion_shows_the_first_field_that_differs() {
 
 #[test]
 fn a_summary_keeps_the_scenario_of_a_small_world() {
-    let world = SmallWorld::Model(("broken", |_| panic!("wrong")));
-    let mut failure = WorldFailure::find([world], 1).unwrap();
+    let world = World { name: "broken", run: |_| panic!("wrong"), guarantee: "it passes" };
+    let mut failure = WorldFailure::find([SmallWorld::Model(world)], 1).unwrap();
     failure.steps = (0..100).map(|step| format!("step {step}")).collect();
     failure.steps[0] = format!("== {}last field", "field ".repeat(60));
     let summary = Summary::of_small_world(&failure, 1, None).to_string();
