@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::{self, advance};
@@ -67,7 +67,7 @@ pub async fn run<F: Future>(sim: &Sim, client: ClientId, main: F) -> F::Output {
 fn instrument(builder: &mut Builder, sim: &Sim, client: ClientId) {
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-    let seed = Fate::new(sim.seed(), "tokio").of(client.0 as u64).number();
+    let seed = KeyedRng::new(sim.seed(), "tokio").of(client.0 as u64).number();
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     let has_ended = Arc::new(AtomicBool::new(false));
     let (errors, flag, sim) = (Arc::clone(&sim.0.errors), Arc::clone(&has_ended), sim.clone());
@@ -106,7 +106,7 @@ pub fn listen(sim: Sim, client: ClientId, member: Option<usize>) -> io::Result<S
     let (listener, urls) =
         (TcpListener::from_std(listener)?, Arc::new([(); MEMBERS].map(|()| url.clone())));
     runtime.spawn(async move {
-        let rng = Fate::new(sim.seed(), "connection's member").of(client.0 as u64);
+        let rng = KeyedRng::new(sim.seed(), "connection's member").of(client.0 as u64);
         for count in 0.. {
             let (socket, _) = listener.accept().await.expect("cannot accept a connection");
             let member = member.unwrap_or(rng.of(count).below(MEMBERS as u64) as usize);

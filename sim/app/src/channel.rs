@@ -13,7 +13,7 @@ use http::{HeaderMap, Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use quorate_core::api::read_timeout;
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 use tokio::sync::Semaphore;
 use tonic::body::Body;
 use tonic::{Code, Status, TimeoutExpired};
@@ -91,7 +91,7 @@ impl Channel {
         let Self { sim, client, member, timeout: limit, connection } = self;
         let (head, body) = request.into_parts();
         let number = sim.next_call();
-        let any = Fate::new(sim.seed(), "endpoint").of(number).below(MEMBERS as u64) as usize;
+        let any = KeyedRng::new(sim.seed(), "endpoint").of(number).below(MEMBERS as u64) as usize;
         let timeout = head.headers.get("grpc-timeout").and_then(|it| read_timeout(it.as_bytes()));
         let timeout = timeout.map(Duration::from_millis);
         let needs_leader = head.headers.get("hasleader").is_some_and(|value| value == "true");

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_sim::base::fate::{Fate, fold};
+use quorate_sim::base::keyed_rng::{KeyedRng, fold};
 use quorate_sim::run::world::session::catch;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::{Code, Status};
@@ -124,8 +124,8 @@ impl Call {
         (Sender(sender), Receiver { call: self.clone(), frames, next: None })
     }
 
-    fn rng(&self, area: &str) -> Fate {
-        Fate::new(self.sim.seed(), area).of(self.number)
+    fn rng(&self, area: &str) -> KeyedRng {
+        KeyedRng::new(self.sim.seed(), area).of(self.number)
     }
 
     /// Waits until a frame that was sent at this time arrives.

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 
 use crate::aimed::Aim;
 use crate::cluster::MEMBERS;
@@ -28,7 +28,7 @@ const KIND_PPM: u32 = 750_000;
 const CLOCK_RATES: [f64; 4] = [0.5, 0.9, 1.1, 2.0];
 
 pub async fn disturb_members(sim: Sim) {
-    let kinds = |rng: Fate| {
+    let kinds = |rng: KeyedRng| {
         let any = Member::Number(rng.named("number").below(MEMBERS as u64) as u8 + 1);
         let member =
             pick(rng.named("member"), &[Member::Leader, Member::Leader, any, any, Member::All]);
@@ -37,18 +37,18 @@ pub async fn disturb_members(sim: Sim) {
         let rate = if sim.0.aim.get().is_some() && rate > 1.0 { 0.75 } else { rate };
         vec![Fault::Crash(member), Fault::Partition(member), Fault::ClockSkew(member, rate)]
     };
-    alternate(&sim, Fate::new(sim.seed(), "member faults"), kinds).await;
+    alternate(&sim, KeyedRng::new(sim.seed(), "member faults"), kinds).await;
 }
 
 pub async fn disturb_client(sim: Sim, client: ClientId) {
     let mut kinds = vec![Fault::CutOff(client), Fault::Disconnect(client)];
     kinds.extend(sim.0.injector.may_pause(client).then_some(Fault::Pause(client)));
     let kinds = |_| if sim.0.injector.is_running(client) { kinds.clone() } else { Vec::new() };
-    alternate(&sim, Fate::new(sim.seed(), "client faults").of(client.0 as u64), kinds).await;
+    alternate(&sim, KeyedRng::new(sim.seed(), "client faults").of(client.0 as u64), kinds).await;
 }
 
 pub async fn compact(sim: Sim) {
-    let rng = Fate::new(sim.seed(), "compactions");
+    let rng = KeyedRng::new(sim.seed(), "compactions");
     let mut round = 0;
     while rng.happens(KIND_PPM) && stay_calm(&sim, rng, round).await {
         if sim.allows(rng.of(round)) {
@@ -60,15 +60,15 @@ pub async fn compact(sim: Sim) {
 }
 
 /// Whether the response that `rng` identifies is lost.
-pub fn loses_response(sim: &Sim, rng: Fate) -> bool {
+pub fn loses_response(sim: &Sim, rng: KeyedRng) -> bool {
     sim.has_seeded_faults()
         && !is_calm(sim)
         && sim.allows(rng)
-        && rng.happens(pick(Fate::new(sim.seed(), "lost responses"), &LOSS_PPM))
+        && rng.happens(pick(KeyedRng::new(sim.seed(), "lost responses"), &LOSS_PPM))
 }
 
 /// Injects one of `kinds` after each calm period, until there are none.
-pub async fn alternate(sim: &Sim, sequence: Fate, kinds: impl Fn(Fate) -> Vec<Fault>) {
+pub async fn alternate(sim: &Sim, sequence: KeyedRng, kinds: impl Fn(KeyedRng) -> Vec<Fault>) {
     let mut round = 0;
     while stay_calm(sim, sequence, round).await {
         let rng = sequence.of(round);
@@ -89,7 +89,7 @@ pub async fn alternate(sim: &Sim, sequence: Fate, kinds: impl Fn(Fate) -> Vec<Fa
 }
 
 /// Waits for a calm period to pass. Returns whether seeded faults continue.
-pub async fn stay_calm(sim: &Sim, sequence: Fate, round: u64) -> bool {
+pub async fn stay_calm(sim: &Sim, sequence: KeyedRng, round: u64) -> bool {
     let max = pick(sequence.named("pace"), &MAX_CALM_MILLIS);
     // The first fault often comes early, so that it also reaches a test of a few requests.
     let max = if round == 0 { max >> sequence.named("early").below(8) } else { max };
@@ -112,6 +112,6 @@ pub fn is_calm(sim: &Sim) -> bool {
         || sim.0.aim.get().is_some_and(Aim::awaits_expiry)
 }
 
-pub fn pick<T: Copy>(rng: Fate, choices: &[T]) -> T {
+pub fn pick<T: Copy>(rng: KeyedRng, choices: &[T]) -> T {
     choices[rng.below(choices.len() as u64) as usize]
 }

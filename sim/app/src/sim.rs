@@ -11,7 +11,7 @@ use std::{fmt, iter};
 use quorate_core::api::etcdserverpb::CompactionRequest;
 use quorate_core::api::{Failure, Refusal};
 use quorate_core::router::Request;
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 use tokio::sync::{Notify, oneshot};
 
 use crate::aimed::{Aim, time_left};
@@ -221,20 +221,20 @@ impl Sim {
     }
 
     /// Whether the seed may inject the fault that `rng` identifies.
-    pub(crate) fn allows(&self, rng: Fate) -> bool {
+    pub(crate) fn allows(&self, rng: KeyedRng) -> bool {
         self.0.options.allowed_faults.as_ref().is_none_or(|keys| keys.contains(&rng.number()))
     }
 
     /// Begins a fault. `rng` identifies it, if the seed has drawn it.
     #[track_caller]
-    pub(crate) fn inject_as(&self, rng: Option<Fate>, fault: Fault, lasts: Duration) {
+    pub(crate) fn inject_as(&self, rng: Option<KeyedRng>, fault: Fault, lasts: Duration) {
         self.0.injector.inject(fault, lasts);
         self.record_fault(rng, format_args!("{} for {lasts:?}", fault.describe()));
     }
 
-    pub(crate) fn record_fault(&self, rng: Option<Fate>, text: fmt::Arguments<'_>) {
+    pub(crate) fn record_fault(&self, rng: Option<KeyedRng>, text: fmt::Arguments<'_>) {
         let origin = if rng.is_some() { "" } else { " (by the test)" };
-        let (time, key) = (self.0.cluster.elapsed(), rng.map(Fate::number));
+        let (time, key) = (self.0.cluster.elapsed(), rng.map(KeyedRng::number));
         lock(&self.0.journal).add_fault(time, key, format_args!("{text}{origin}"));
     }
 

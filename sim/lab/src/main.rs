@@ -8,8 +8,8 @@
 
 mod args;
 mod checks;
-mod fate;
 mod grade;
+mod keyed_rng;
 mod kits;
 mod plan;
 mod process;

@@ -36,7 +36,7 @@ pub fn story(text: &str) -> Value {
         story.add(&format!("{}.{:06} {event}", at / 1_000_000, at % 1_000_000));
     }
     let end = (count + 1) * STEP;
-    let mut update = story.news(end as u64);
+    let mut update = story.take_events(end as u64);
     (update["now"], update["members"]) = (end.into(), members.into());
     update
 }

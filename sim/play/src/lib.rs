@@ -7,7 +7,7 @@
 //! ever modified or rolled back. The page (`web/`) simulates ahead of what it displays, so that it
 //! knows when each message will arrive.
 //!
-//! The API consists of JSON requests and responses ([`Playground::ask`]). The browser passes them
+//! The API consists of JSON requests and responses ([`Playground::call`]). The browser passes them
 //! through WebAssembly memory (`wasm.rs`); tests call it directly.
 #![cfg(feature = "simulator")]
 
@@ -45,7 +45,7 @@ enum PageRequest {
     /// Runs until this time, and returns the new events.
     Run { to: Micros },
     /// Checks the client history so far.
-    Judge,
+    Check,
     /// Generates the plan for a seed and bug. The default seed is one that detects the bug.
     Draw { seed: Option<u64>, bug: Option<String> },
     /// Converts a golden transcript for display.
@@ -58,7 +58,7 @@ pub struct Playground(Option<Session>);
 
 impl Playground {
     /// Handles a JSON request and returns a JSON response, which has an `error` field on failure.
-    pub fn ask(&mut self, request: &str) -> String {
+    pub fn call(&mut self, request: &str) -> String {
         let request = serde_json::from_str(request).map_err(|error| error.to_string());
         let response = request.and_then(|request| self.dispatch(request));
         response.unwrap_or_else(|error| json!({ "error": error })).to_string()
@@ -96,7 +96,7 @@ impl Playground {
                 Ok(response)
             }
             PageRequest::Run { to } => Ok(self.0.as_mut().ok_or_else(not_open)?.run(to)),
-            PageRequest::Judge => Ok(self.0.as_ref().ok_or_else(not_open)?.check_history()),
+            PageRequest::Check => Ok(self.0.as_ref().ok_or_else(not_open)?.check_history()),
             PageRequest::Draw { seed, bug } => {
                 let bug = bug.as_deref().map(find_bug).transpose()?;
                 let recorded = || bug?.seed();

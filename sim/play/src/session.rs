@@ -8,7 +8,7 @@ use std::fmt;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
 use quorate_sim::plan::Plan;
-use quorate_sim::report::page::{Recorder, Story, judgement};
+use quorate_sim::report::page::{Recorder, Story, verdict};
 use quorate_sim::run::Outcome;
 use quorate_sim::run::engine::raw::Steps;
 use quorate_sim::run::world::{ElectionTimer, Look, RaftState, World};
@@ -108,14 +108,14 @@ impl Session {
                 None => self.end(),
             }
         }
-        let mut update = self.story.news(self.now);
+        let mut update = self.story.take_events(self.now);
         update["now"] = self.now.into();
         update["looks"] = self.views.take();
         update["states"] = self.states.take();
         update["timers"] = self.timers.take();
         update["done"] = self.goal_reached_at.into();
         if let Some(outcome) = &self.outcome {
-            update["end"] = judgement(&self.plan, outcome);
+            update["end"] = verdict(&self.plan, outcome);
             update["end"]["hash"] = format!("{:016x}", outcome.hash).into();
         }
         update
@@ -158,12 +158,12 @@ impl Session {
     /// Checks the client history so far, and returns the verdict.
     pub fn check_history(&self) -> Value {
         if let Some(outcome) = &self.outcome {
-            return judgement(&self.plan, outcome);
+            return verdict(&self.plan, outcome);
         }
         let mut steps = Steps::new(World::new(self.plan.clone(), self.bug, None));
         while steps.due().is_some_and(|due| due <= self.now) {
             steps.step();
         }
-        judgement(&self.plan, &steps.close_early())
+        verdict(&self.plan, &steps.close_early())
     }
 }

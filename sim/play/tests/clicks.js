@@ -54,7 +54,7 @@ async function waitFor(condition) {
     if (clock.over || clock.now > limit) throw new Error(`${plan.lesson}: ${condition} ${$("verdict").textContent}\n${planText()}`);
     await goTo(clock.now + 2e5);
     clock.busy = true;
-    await judgeClients();
+    await checkClients();
     clock.busy = false;
   }
 }

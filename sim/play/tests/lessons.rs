@@ -48,7 +48,7 @@ const SOLUTIONS: &[(&str, &str)] = &[
 ];
 
 fn send(playground: &mut Playground, request: &Value) -> Value {
-    let response = playground.ask(&request.to_string());
+    let response = playground.call(&request.to_string());
     serde_json::from_str(&response).expect("an answer is JSON")
 }
 

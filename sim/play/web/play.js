@@ -23,9 +23,9 @@ const clock = { now: 0, computed: 0, runs: false, over: false, busy: false, last
 const nothing = () => ({ kinds: [], events: [], looks: [], states: [], timers: [], spans: [], faults: [],
   shown: 0, replayed: {}, done: null, end: null });
 let told = nothing();
-/// What the judges found, and when it could be seen.
+/// What the checkers found, and when it could be seen.
 let found = null;
-let judgedOps = 0;
+let checkedOps = 0;
 
 const reopen = () => ask({ open: { plan: planText(), bug: plan.bug, lesson: plan.lesson, flawed: plan.flawed } });
 
@@ -39,7 +39,7 @@ async function restart(now) {
   }
   Object.assign(story, opened, { verdict: null, explanation: null, plan: planText() });
   told = nothing();
-  [found, judgedOps, flights, clock.over, clock.computed] = [null, 0, [], false, 0];
+  [found, checkedOps, flights, clock.over, clock.computed] = [null, 0, [], false, 0];
   await compute(now + AHEAD);
   showAt(now);
   clock.busy = false;
@@ -115,7 +115,7 @@ function showAt(now) {
   showFlights();
   showTime();
   const span = view.to - view.from;
-  const stays = clock.over && judged;
+  const stays = clock.over && verdictSpan;
   if (!stays && (clock.runs || view.to < now || view.from > now)) show(now - span * .8, now + span * .2);
   if (clock.runs && shown.length) reveal(shown.length - 1);
   redraw();
@@ -139,20 +139,20 @@ function showTime() {
   showTask();
 }
 
-/// Judges what clients have seen, whenever they have been told something new. What those say that take locks is not
+/// Checks what clients have seen, whenever they have been told something new. What those say that take locks is not
 /// in the lanes, so they are heard now and then.
-async function judgeClients() {
+async function checkClients() {
   const heard = ops.filter(op => op.end !== null).length + Math.floor(clock.now / JUDGED_EVERY);
-  if (heard <= judgedOps || told.end) return;
-  judgedOps = heard;
-  const judgement = await ask({ judge: null });
-  if (judgement.ended !== undefined || judgement.error) return;
+  if (heard <= checkedOps || told.end) return;
+  checkedOps = heard;
+  const result = await ask({ check: null });
+  if (result.ended !== undefined || result.error) return;
   // A lesson goes on to its damage, although the checker may have noticed the bug itself.
   const damage = plan.flawed && currentLesson()?.flaw.breaks;
-  if (damage && judgement.verdict?.invariant !== damage) judgement.verdict = null;
-  const accused = judgement.verdict ? judgement.ops.filter(op => judgement.verdict.ops.includes(op.op)) : [];
+  if (damage && result.verdict?.invariant !== damage) result.verdict = null;
+  const accused = result.verdict ? result.ops.filter(op => result.verdict.ops.includes(op.op)) : [];
   const at = accused.length ? Math.max(...accused.map(op => op.returned ?? op.invoked)) : clock.now;
-  found = { ...judgement, at };
+  found = { ...result, at };
   takeRecords(found.ops.filter(op => opOf.get(op.op)?.end));
   showClients();
 }
@@ -168,7 +168,7 @@ async function frame(time) {
     clock.busy = true;
     const ahead = AHEAD * Math.max(1, Number($("speed").value));
     if (!told.end && clock.computed < clock.now + ahead / 2) await compute(clock.now + ahead);
-    await judgeClients();
+    await checkClients();
     clock.busy = false;
   }
   requestAnimationFrame(frame);
@@ -258,7 +258,7 @@ function conclude(end) {
   const hash = end.hash ? `${say("run hash")} ${end.hash}` : "";
   tellVerdict(hash);
   $("verdict").classList.toggle("bad", Boolean(end.verdict));
-  if (end.verdict && judged) showVerdict();
+  if (end.verdict && verdictSpan) showVerdict();
   select(null); // So that the explanation is seen.
 }
 

@@ -8,13 +8,13 @@ const read = (place, length) => decoder.decode(new Uint8Array(core.memory.buffer
 
 function answer(question) {
   const bytes = encoder.encode(question);
-  const place = core.room(bytes.length);
+  const place = core.alloc(bytes.length);
   new Uint8Array(core.memory.buffer, place, bytes.length).set(bytes);
   try {
-    const length = core.ask();
-    return read(core.answer(), length);
+    const length = core.call();
+    return read(core.response(), length);
   } catch {
-    const words = read(core.last_words(), core.last_words_length());
+    const words = read(core.panic_message(), core.panic_message_length());
     begin();
     return JSON.stringify({ ended: words });
   }

@@ -12,7 +12,7 @@
 
 use std::fmt;
 
-use crate::base::fate::mix;
+use crate::base::keyed_rng::mix;
 use crate::base::time::Micros;
 
 /// A callback that receives each line, without a newline.

@@ -10,7 +10,7 @@ use quorate_core::store::{Store, Values};
 use super::timeline::Phase;
 use super::{Cluster, Name, archiver, v2_expiry};
 use crate::base::counters::Counter;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::env::bucket::{Bucket, generation_of, last_index};
 
@@ -104,7 +104,7 @@ pub fn inject(cluster: &mut Cluster, member: usize) {
     }
 }
 
-fn corrupt_object(cluster: &mut Cluster, member: usize, rng: Fate) {
+fn corrupt_object(cluster: &mut Cluster, member: usize, rng: KeyedRng) {
     let archiver::Destination { bucket, faults, .. } = &mut cluster.destination;
     let nth = rng.named("object").below(bucket.0.len().max(1) as u64) as usize;
     let Some((name, (content, _))) = bucket.0.iter_mut().nth(nth) else { return };
@@ -154,7 +154,7 @@ fn remount(cluster: &mut Cluster, member: usize) {
 }
 
 /// The copy's store comes from the archive, because a member's own reads values from its backend.
-fn start_copy(cluster: &mut Cluster, member: usize, rng: Fate) {
+fn start_copy(cluster: &mut Cluster, member: usize, rng: KeyedRng) {
     let mut bucket = &cluster.destination.bucket;
     let mut restorer = Restorer::new(Catalog::new(bucket.list("")), &mut bucket);
     restorer.v2_limits = v2_expiry::v2_limits(cluster);

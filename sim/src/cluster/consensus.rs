@@ -22,8 +22,8 @@ use super::{
     streams, watch_hub,
 };
 use crate::base::counters::Counter;
-use crate::base::fate::fold;
 use crate::base::ids::index_of;
+use crate::base::keyed_rng::fold;
 use crate::base::time::Micros;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::Turn;

@@ -10,7 +10,7 @@ use quorate_core::raft::Entry;
 use quorate_core::types::{HardState, Index, LogId, Term};
 use quorate_core::wal::Write;
 
-use crate::base::fate::fold;
+use crate::base::keyed_rng::fold;
 
 /// Identifies an entry: two entries at the same index are equal if their digests are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

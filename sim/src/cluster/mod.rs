@@ -92,8 +92,8 @@ use self::raft_model::RaftModel;
 use self::releases::Releases;
 use self::router::{CallOrigin, PendingCall};
 use self::timeline::{Phase, Timeline};
-use crate::base::fate::Fate;
 use crate::base::ids::id;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::Micros;
 use crate::base::trace::{Reader, Trace};
 use crate::base::violation::Violation;
@@ -218,8 +218,8 @@ impl Cluster {
 
     /// Returns the randomness for one kind of decision. Equal keys give equal values. `area` is
     /// hashed, so rewording it changes the run of every seed.
-    pub fn keyed_rng(&self, area: &str) -> Fate {
-        Fate::new(self.plan.settings.seed, area)
+    pub fn keyed_rng(&self, area: &str) -> KeyedRng {
+        KeyedRng::new(self.plan.settings.seed, area)
     }
 
     pub fn fail(&mut self, violation: Violation) {

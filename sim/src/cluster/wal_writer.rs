@@ -12,7 +12,7 @@ use super::host::{Process, Stage};
 use super::symptoms::Symptom;
 use super::{Cluster, Name, planner, preallocator, process, timeline};
 use crate::base::counters::Counter;
-use crate::base::fate::{Fate, fold};
+use crate::base::keyed_rng::{KeyedRng, fold};
 use crate::base::time::Micros;
 use crate::base::violation::{Invariant, Violation};
 use crate::env::disk::Disk;
@@ -236,12 +236,12 @@ fn operation_moments(
 }
 
 /// Returns a random duration between the minimum and twice the minimum.
-fn spread(min: Micros, rng: Fate) -> Micros {
+fn spread(min: Micros, rng: KeyedRng) -> Micros {
     min + rng.below(min + 1)
 }
 
 /// Like `spread`, but occasionally much longer.
-fn sync_latency(min: Micros, rng: Fate, slow: Fate) -> Micros {
+fn sync_latency(min: Micros, rng: KeyedRng, slow: KeyedRng) -> Micros {
     let span = spread(min, rng);
     if slow.named("slow").happens(SLOW_SYNC_PPM) { span * SLOW_FACTOR } else { span }
 }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::store::Row;
 
-use crate::base::fate::{Fate, fold};
+use crate::base::keyed_rng::{KeyedRng, fold};
 
 /// The maximum number of batches that a killed process may lose from its own buffers.
 const MAX_BUFFERED_BATCHES: u64 = 2;
@@ -62,7 +62,7 @@ impl DurableStore {
     }
 
     /// Simulates a process kill or a power loss. Returns the number of lost batches.
-    pub fn crash(&mut self, rng: Fate, power_loss: bool) -> usize {
+    pub fn crash(&mut self, rng: KeyedRng, power_loss: bool) -> usize {
         let max_lost = if power_loss { self.unsynced.len() as u64 } else { MAX_BUFFERED_BATCHES };
         let lost_count =
             rng.named("batches").below(max_lost + 1).min(self.unsynced.len() as u64) as usize;
@@ -153,7 +153,7 @@ mod tests {
             store.sync();
             store.clear();
             assert!(store.rows().is_empty());
-            store.crash(Fate::new(seed, "vault"), true);
+            store.crash(KeyedRng::new(seed, "vault"), true);
             store.rows().len()
         };
         let left: Vec<usize> = (0..50).map(left).collect();
@@ -168,7 +168,7 @@ mod tests {
             store.write(batch(1));
             store.sync();
             (2..=5).for_each(|n| store.write(batch(n)));
-            let lost_count = store.crash(Fate::new(seed, "vault"), seed % 2 == 0);
+            let lost_count = store.crash(KeyedRng::new(seed, "vault"), seed % 2 == 0);
             let keys: Vec<u8> = store.rows().keys().map(|key| key[0]).collect();
             assert_eq!(keys, (1..=5 - lost_count as u8).collect::<Vec<_>>(), "seed {seed}");
             assert!(seed % 2 == 0 || lost_count <= MAX_BUFFERED_BATCHES as usize);

@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use quorate_core::archive::{Listed, Source};
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 
 /// The time after which a request without a response fails.
@@ -78,7 +78,7 @@ impl Course {
     pub const REJECTED: Self = Self { effect: None, response: 0, succeeds: false };
 
     /// Draws the course of a request on `connection`.
-    pub fn draw(connection: Fate, now: Micros, request: u64) -> Self {
+    pub fn draw(connection: KeyedRng, now: Micros, request: u64) -> Self {
         let rng = connection.named("request").of(request);
         let latency = 1 + rng.below(60 * MILLI);
         let slow = Self { effect: Some(latency / 2), response: latency, succeeds: true };
@@ -97,7 +97,7 @@ impl Course {
     }
 
     /// Also draws long outages, slow links, and single requests that hang on a good connection.
-    pub fn draw_severe(connection: Fate, now: Micros, request: u64) -> Self {
+    pub fn draw_severe(connection: KeyedRng, now: Micros, request: u64) -> Self {
         let rng = connection.named("severe").of(request);
         match connection.named("condition").of(now / (2 * PERIOD)).below(8) {
             0 | 1 => Self::REJECTED,
@@ -124,7 +124,7 @@ impl Course {
 }
 
 /// Reads a wall clock, in Unix milliseconds. With `jumps`, it is often seconds ahead or behind.
-pub fn wall_clock(now: Micros, jumps: Option<Fate>) -> u64 {
+pub fn wall_clock(now: Micros, jumps: Option<KeyedRng>) -> u64 {
     let wrong = jumps.map(|rng| rng.of(now / PERIOD)).filter(|rng| rng.below(3) == 0);
     let offset = wrong.map_or(MAX_OFFSET, |rng| rng.named("offset").below(2 * MAX_OFFSET));
     (EPOCH + now + offset - MAX_OFFSET) / MILLI

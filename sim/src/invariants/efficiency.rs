@@ -18,8 +18,8 @@ use quorate_core::wal::Write;
 
 use super::wording;
 use crate::base::fast_map::FastMap;
-use crate::base::fate::fold;
 use crate::base::ids::index_of;
+use crate::base::keyed_rng::fold;
 use crate::base::time::{MILLI, Micros, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};

@@ -13,7 +13,7 @@ use quorate_core::types::LogId;
 use quorate_core::wal::{self, FileOp, Found, Recovered};
 
 use crate::base::counters::Counter;
-use crate::base::fate::{Fate, fold};
+use crate::base::keyed_rng::{KeyedRng, fold};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::host::{Process, Stage};
@@ -147,7 +147,7 @@ impl PowerLoss {
 
 impl DataDirectory {
     /// Simulates a power loss, possibly in the middle of a WAL operation.
-    fn lose_power(&mut self, process: Option<&Process>, rng: Fate) {
+    fn lose_power(&mut self, process: Option<&Process>, rng: KeyedRng) {
         if let Some(op) = process.and_then(|process| process.ops.front())
             && rng.named("in a step").below(2) == 0
         {

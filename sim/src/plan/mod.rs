@@ -10,7 +10,7 @@
 //! ```
 //! A plan is generated from a seed, written by hand, or shrunk from a larger one. Faults and
 //! operations keep their numbers when others are removed, and random decisions refer to those
-//! numbers (`base/fate.rs`). So a shorter plan is the same run with something left out.
+//! numbers (`base/keyed_rng.rs`). So a shorter plan is the same run with something left out.
 
 pub mod generator;
 pub(crate) mod lasting_fault;

@@ -18,7 +18,7 @@ use super::{
     Actor, Fault, FaultKind, Op, Plan, Put, Request, Role, Setting, Settings, Target, Trigger, Txn,
     TxnOp, Who,
 };
-use crate::base::fate::ALWAYS;
+use crate::base::keyed_rng::ALWAYS;
 use crate::base::time::{MILLI, Micros, SECOND, Span, TICK};
 use crate::plan::lasting_fault::LastingFault;
 

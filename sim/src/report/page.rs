@@ -44,8 +44,8 @@ impl Recorder {
     pub fn page(&self, plan: &Plan, origin: &str, outcome: &Outcome) -> String {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Story(mut story) = Story::new(plan);
-        let verdict = outcome.verdict.as_ref();
-        story.set_application(verdict.is_err_and(|it| it.invariant == Invariant::Application));
+        let result = outcome.verdict.as_ref();
+        story.set_application(result.is_err_and(|it| it.invariant == Invariant::Application));
         let mut changes = outcome.logs.changes.iter().peekable();
         for (count, line) in (1..).zip(lines.iter()) {
             story.add(line);
@@ -60,16 +60,17 @@ impl Recorder {
             "clients": plan.settings.clients,
             "end": outcome.simulated,
         });
-        let parts = [about, judgement(plan, outcome), story.logs(), story.news(outcome.simulated)];
+        let parts =
+            [about, verdict(plan, outcome), story.logs(), story.take_events(outcome.simulated)];
         quorate_timeline::page(origin, parts)
     }
 }
 
 /// Returns the verdict of a run, its explanation and the clients' operations, as JSON.
 #[must_use]
-pub fn judgement(plan: &Plan, outcome: &Outcome) -> Value {
+pub fn verdict(plan: &Plan, outcome: &Outcome) -> Value {
     json!({
-        "verdict": outcome.verdict.as_ref().err().map(|violation| verdict(violation, plan)),
+        "verdict": outcome.verdict.as_ref().err().map(|violation| describe(violation, plan)),
         "explanation": outcome.explanation(plan).map(|explanation| with_names(&explanation.to_string(), plan)),
         "ops": operations(outcome),
     })
@@ -92,12 +93,12 @@ impl Story {
     }
 
     /// Returns the events since the last call, and all role spans and faults up to `now`.
-    pub fn news(&mut self, now: Micros) -> Value {
-        self.0.news(now)
+    pub fn take_events(&mut self, now: Micros) -> Value {
+        self.0.take_events(now)
     }
 }
 
-fn verdict(violation: &Violation, plan: &Plan) -> Value {
+fn describe(violation: &Violation, plan: &Plan) -> Value {
     json!({
         "invariant": violation.invariant.name(),
         "what": with_names(&violation.what, plan),

@@ -16,7 +16,7 @@ use super::origin::Origin;
 use super::watch_plan;
 use crate::base::bug::{Bug, bug_variable};
 use crate::base::counters::Counters;
-use crate::base::fate::mix;
+use crate::base::keyed_rng::mix;
 use crate::base::time::Micros;
 use crate::base::violation::Violation;
 use crate::base::watchdog;

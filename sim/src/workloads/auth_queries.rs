@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_core::api::{Credentials, Method};
 use quorate_core::router::{Call, Caller, Request};
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::cluster::Cluster;
 use crate::cluster::router::CallOrigin;
 use crate::plan;
@@ -37,7 +37,7 @@ pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
 }
 
 /// Picks the requesting user and the request.
-fn draw(rng: Fate) -> (String, Request) {
+fn draw(rng: KeyedRng) -> (String, Request) {
     let name = |what: &str| plan::Name::Number(rng.named(what).below(NAMES) as u8);
     let user = name("user").user();
     let requester = if rng.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };

@@ -8,8 +8,8 @@ use quorate_core::types::NodeId;
 use super::alarms;
 use super::clients::identity;
 use super::invalid::keys::NO_LEASE;
-use crate::base::fate::Fate;
 use crate::base::ids::index_of;
+use crate::base::keyed_rng::KeyedRng;
 use crate::cluster::Cluster;
 use crate::cluster::host::Running;
 use crate::cluster::router::CallOrigin;
@@ -79,7 +79,7 @@ pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
 }
 
 /// Picks the revision to hash: the current one (0), a recent one, or the compact revision.
-fn hashed_revision(cluster: &Cluster, member: usize, rng: Fate) -> i64 {
+fn hashed_revision(cluster: &Cluster, member: usize, rng: KeyedRng) -> i64 {
     if cluster.plan.settings.compaction_hashes && rng.named("compacted").below(2) == 0 {
         return cluster.hosts[member].store().map_or(0, |store| store.compact_revision());
     }

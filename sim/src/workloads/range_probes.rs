@@ -10,7 +10,7 @@ use quorate_core::router::Request;
 
 use super::clients::requests::key_name;
 use super::operator;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::cluster::Cluster;
 use crate::cluster::checker::Checker;
 use crate::cluster::router::CallOrigin;
@@ -46,7 +46,7 @@ pub fn probe_sometimes(
 }
 
 /// Generates a range request with random options.
-pub fn draw(rng: Fate, newest: i64) -> RangeRequest {
+pub fn draw(rng: KeyedRng, newest: i64) -> RangeRequest {
     let number = |name: &str, below: u64| rng.named(name).below(below).cast_signed();
     let key = key_name(rng.named("key").below(KEYS) as u8);
     let range_end = match number("end", 6) {
@@ -77,7 +77,7 @@ pub fn draw(rng: Fate, newest: i64) -> RangeRequest {
 }
 
 /// Generates up to two compares, using revisions close to `newest`.
-pub fn draw_compares(rng: Fate, newest: i64) -> Vec<Compare> {
+pub fn draw_compares(rng: KeyedRng, newest: i64) -> Vec<Compare> {
     let one = |number| {
         let rng = rng.of(number);
         let below = |name: &str, bound: u64| rng.named(name).below(bound);

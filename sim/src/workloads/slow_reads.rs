@@ -5,7 +5,7 @@ use quorate_core::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use quorate_core::router::Request;
 
 use super::{operator, range_probes};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::cluster::slow_readers::{self, Pace};
 use crate::cluster::timeline::Phase;
@@ -42,7 +42,7 @@ impl SlowReads {
     }
 }
 
-fn request(rng: Fate, newest: i64) -> Request {
+fn request(rng: KeyedRng, newest: i64) -> Request {
     // A member that will need a snapshot serves only serializable reads.
     let serializable = rng.named("linearizable").below(4) > 0;
     let range = |index| {
@@ -66,7 +66,7 @@ fn request(rng: Fate, newest: i64) -> Request {
     })
 }
 
-fn pace(rng: Fate) -> Pace {
+fn pace(rng: KeyedRng) -> Pace {
     let burst_bytes = [40, 100, 400, 2000][rng.named("piece").below(4) as usize];
     let pause = Some((2 * MILLI) << rng.named("pause").below(8));
     let timeout = Some(rng.named("timeout").below(3 * SECOND));

@@ -5,7 +5,7 @@ use quorate_core::api::wire::{V2Change, V2Delete, V2Put};
 use quorate_core::router::{Request, V2Get, V2Wait};
 
 use super::operator;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, TICK};
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, v2_expiry};
@@ -37,18 +37,18 @@ pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     cluster.submit(member, CallOrigin::V2(number, since), call);
 }
 
-fn path(rng: Fate) -> String {
+fn path(rng: KeyedRng) -> String {
     let paths = ["/a", "/a/b", "/a/_c", "/d/e", "/a/b", "/d/e", "/a/b/f", "/"];
     paths[rng.named("path").below(8) as usize].to_owned()
 }
 
-pub fn draw_get(rng: Fate) -> V2Get {
+pub fn draw_get(rng: KeyedRng) -> V2Get {
     let recursive = rng.named("recursive").below(2) == 0;
     V2Get { path: path(rng), recursive, serializable: rng.named("local").below(2) == 0 }
 }
 
 /// Generates a wait, often for all keys, and usually from a recent index.
-pub fn draw_wait(rng: Fate, newest: u64) -> V2Wait {
+pub fn draw_wait(rng: KeyedRng, newest: u64) -> V2Wait {
     let since = match rng.named("since").below(6) {
         5 => 0,
         back => newest.saturating_sub(back).max(1),
@@ -59,7 +59,7 @@ pub fn draw_wait(rng: Fate, newest: u64) -> V2Wait {
     V2Wait { path: path(rng), recursive: rng.named("recursive").below(2) == 0, since }
 }
 
-fn draw_change(rng: Fate, now: i64, newest: u64) -> Change {
+fn draw_change(rng: KeyedRng, now: i64, newest: u64) -> Change {
     let one_in = |name: &str, odds| rng.named(name).below(odds) == 0;
     let previous_index = if one_in("previous index", 8) {
         newest.saturating_sub(rng.named("back").below(4))

@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 
 use quorate_sim::base::counters::{Counter, Counters};
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 use quorate_sim::plan::{Limit, Plan};
 use quorate_sim::run::{Engine, simulate};
 
@@ -132,7 +132,7 @@ fn a_member_exits_on_read_errors_and_recovers() {
 fn the_settings_of_reads_work_in_any_combination() {
     for seed in 1..=16 {
         let mut plan = plan(&format!("seed {seed}"));
-        let on = |name| Fate::new(seed, name).below(2) == 0;
+        let on = |name| KeyedRng::new(seed, name).below(2) == 0;
         let limit = |name| if on(name) { Limit::Random } else { Limit::Fixed(1 << 32) };
         let it = &mut plan.settings;
         (it.members, it.value_cache) = (if on("members") { 3 } else { 1 }, seed % 4 > 0);

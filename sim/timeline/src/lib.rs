@@ -101,16 +101,16 @@ impl Story {
     }
 
     /// Returns the events since the last call, and all role spans and faults up to `now`.
-    pub fn news(&mut self, now: Micros) -> Value {
+    pub fn take_events(&mut self, now: Micros) -> Value {
         let Events { kinds, rows, .. } = &self.events;
-        let news = json!({
+        let update = json!({
             "kinds": kinds,
             "events": rows[self.reported..],
             "spans": spans::spans(&self.events, self.members, now),
             "faults": spans::faults(&self.events, now),
         });
         self.reported = rows.len();
-        news
+        update
     }
 }
 

@@ -15,7 +15,7 @@ function drawOverview() {
     thumb.fillStyle = op.accused ? ink.bad : resultColour(op.result);
     thumb.fillRect(x(op.begin), op.accused ? 8 : 28, op.accused ? 2 : 1.5, op.accused ? 23 : 4);
   }
-  if (judged) { thumb.fillStyle = ink.bad; thumb.fillRect(x(judged.to), 0, 2, height); }
+  if (verdictSpan) { thumb.fillStyle = ink.bad; thumb.fillRect(x(verdictSpan.to), 0, 2, height); }
   thumb.fillStyle = ink.faint;
   thumb.fillText("all", 5, height / 2);
   thumb.strokeStyle = ink.accent; thumb.lineWidth = 2;
@@ -212,7 +212,7 @@ $("forward").onclick = () => step(1);
 $("in").onclick = () => zoom(.5);
 $("out").onclick = () => zoom(2);
 $("all").onclick = showAll;
-$("judge").onclick = showVerdict;
+$("show-verdict").onclick = showVerdict;
 $("search").oninput = filter;
 list.onscroll = drawList;
 addEventListener("resize", redraw);
@@ -283,8 +283,8 @@ function showFinished() {
     return select(clue, false);
   }
   if (isApplication && ops.length) {
-    const from = (ops.at(-LAST_CALLS) ?? ops[0]).begin, margin = (judged.to - from) / 20;
-    show(from - margin, judged.to + margin);
+    const from = (ops.at(-LAST_CALLS) ?? ops[0]).begin, margin = (verdictSpan.to - from) / 20;
+    show(from - margin, verdictSpan.to + margin);
   }
   describe(null);
 }

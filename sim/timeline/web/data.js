@@ -18,13 +18,13 @@ const ops = [], opOf = new Map(), lastOp = new Map();
 let slowest = 0;
 let accused = [];
 /// What the verdict is about: the operations that contradict each other, or the end of the run.
-let judged = null;
+let verdictSpan = null;
 
 /// Forgets everything, because another run begins.
 function forget() {
   for (const list of [events, kinds, lanes, ops]) list.length = 0;
   for (const map of [laneOf, opOf, lastOp]) map.clear();
-  [slowest, accused, judged, selected, hovered] = [0, [], null, null, null];
+  [slowest, accused, verdictSpan, selected, hovered] = [0, [], null, null, null];
   for (let member = 0; member < story.members; member++) laneFor(member);
 }
 
@@ -92,7 +92,7 @@ function opFor(number, begin) {
   return opOf.get(number);
 }
 
-/// Takes in what the judges have read: operations with their requests and answers.
+/// Takes in what the checkers have read: operations with their requests and answers.
 function takeRecords(records) {
   for (const record of records) {
     const op = opFor(record.op, record.invoked);
@@ -106,7 +106,7 @@ function takeVerdict(verdict) {
   story.verdict = verdict;
   accused = verdict ? verdict.ops.map(number => opOf.get(number)).filter(Boolean) : [];
   accused.forEach(op => op.accused = true);
-  judged = !verdict ? null : accused.length
+  verdictSpan = !verdict ? null : accused.length
     ? { from: Math.min(...accused.map(op => op.begin)), to: Math.max(...accused.map(op => op.end ?? op.begin)) }
     : { from: verdict.time ?? story.end, to: verdict.time ?? story.end };
 }

@@ -274,8 +274,8 @@ function drawLabels(inView) {
 }
 
 function drawVerdict() {
-  if (!judged) return;
-  const x = xOf(judged.to);
+  if (!verdictSpan) return;
+  const x = xOf(verdictSpan.to);
   pen.strokeStyle = ink.bad; pen.lineWidth = 1.5; pen.setLineDash([6, 4]);
   pen.beginPath(); pen.moveTo(x, AXIS); pen.lineTo(x, size.height); pen.stroke();
   pen.setLineDash([]);
@@ -319,7 +319,7 @@ function drawFrame() {
     pen.fillStyle = ink.faint;
     if (x + pen.measureText(text).width + 5 < size.width) pen.fillText(text, x + 3, AXIS - 12);
   }
-  if (judged) drawFlag();
+  if (verdictSpan) drawFlag();
   pen.fillStyle = ink.faint;
   if (faultRows) pen.fillText("faults", 5, AXIS + FAULT / 2);
   // A shared row has the name of its first lane in view.
@@ -333,7 +333,7 @@ function drawFrame() {
 }
 
 function drawFlag() {
-  const x = xOf(judged.to);
+  const x = xOf(verdictSpan.to);
   if (x < GUTTER || x > size.width + 2) return;
   const text = `✗ ${story.verdict.invariant}`;
   pen.font = BOLD;

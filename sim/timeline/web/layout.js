@@ -102,10 +102,10 @@ function zoom(factor, at) {
   show(pivot - (pivot - view.from) * factor, pivot + (view.to - pivot) * factor);
 }
 function showVerdict() {
-  if (!judged) return showAll();
-  const around = Math.max((judged.to - judged.from) * 0.6, story.end / 60);
-  show(judged.from - around, judged.to + around);
-  const last = shown.findLast(event => event.at <= judged.to);
+  if (!verdictSpan) return showAll();
+  const around = Math.max((verdictSpan.to - verdictSpan.from) * 0.6, story.end / 60);
+  show(verdictSpan.from - around, verdictSpan.to + around);
+  const last = shown.findLast(event => event.at <= verdictSpan.to);
   select(events.find(event => event.op?.accused) ?? last, false);
 }
 

@@ -55,7 +55,7 @@ pub struct Stream {
     /// The unread messages.
     pub waiting: VecDeque<Message>,
     /// Checks the messages as they are read.
-    pub judge: Checker,
+    pub checker: Checker,
     pub ended: Option<CloseReason>,
 }
 
@@ -86,7 +86,7 @@ impl Rig {
             if !message.segments().is_empty() && !message.head().fragment {
                 self.fullest = self.fullest.max(before);
             }
-            stream.judge.note_sent(&message, &self.ledger);
+            stream.checker.note_sent(&message, &self.ledger);
             stream.waiting.push_back(message);
         }
         for (id, reason) in endings {
@@ -112,7 +112,7 @@ impl Rig {
     pub fn create(&mut self, stream: u64, request: WatchCreateRequest) {
         let now = self.ledger.current();
         let open = self.streams.get_mut(&StreamId(stream)).unwrap();
-        open.judge.on_create_request(request.clone(), now);
+        open.checker.on_create_request(request.clone(), now);
         self.input(WatchInput::Create(StreamId(stream), request));
     }
 
@@ -161,7 +161,7 @@ impl Rig {
         let open = self.streams.get_mut(&id)?;
         let message = open.waiting.pop_front()?;
         narrate!("{id} reads {message}");
-        open.judge.read(&message, &self.ledger);
+        open.checker.read(&message, &self.ledger);
         let bytes = message.encoded_len();
         self.input(WatchInput::Drained { stream: id, bytes });
         Some(message)
@@ -192,7 +192,7 @@ impl Rig {
         expect_eq!(self.watching.hub().counts().slow, 0, "a watcher is still lagging");
         // The hub may have closed streams that sent requests without reading.
         for stream in self.streams.values().filter(|stream| stream.ended.is_none()) {
-            stream.judge.assert_complete(&self.ledger);
+            stream.checker.assert_complete(&self.ledger);
         }
     }
 }

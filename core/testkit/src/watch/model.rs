@@ -41,7 +41,7 @@ pub fn play(seed: u64) -> Counts {
     world.rig.settle();
     let mut counts = Counts::default();
     for stream in world.rig.streams.values() {
-        let more = stream.judge.counts;
+        let more = stream.checker.counts;
         counts.events += more.events;
         counts.progress += more.progress;
         counts.fragments += more.fragments;

@@ -14,7 +14,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 
 use self::leases::Holders;
 use self::schedule::{Kind, Schedule};
@@ -77,7 +77,7 @@ pub fn time_left(sim: &Sim) -> Duration {
 struct Active {
     sim: Sim,
     kind: Kind,
-    rng: Fate,
+    rng: KeyedRng,
     /// Its number in the timeline.
     id: Option<u32>,
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 
 use crate::seeded::{MAX_CALM_MILLIS, pick};
 
@@ -61,7 +61,7 @@ enum Stage {
 }
 
 struct Sequence {
-    rng: Fate,
+    rng: KeyedRng,
     round: u64,
     stage: Stage,
 }
@@ -83,7 +83,7 @@ pub struct Schedule {
 impl Schedule {
     pub fn new(seed: u64, now: Duration) -> Self {
         let sequences = Kind::ALL.map(|kind| {
-            let rng = Fate::new(seed, "aimed faults").of(kind as u64);
+            let rng = KeyedRng::new(seed, "aimed faults").of(kind as u64);
             let (used, early) = kind.shares();
             let mut sequence = Sequence { rng, round: 0, stage: Stage::Unused };
             if rng.named("used").happens(used) {
@@ -97,7 +97,7 @@ impl Schedule {
     }
 
     /// Reports an opportunity. If it triggers a fault, returns the source of that fault's choices.
-    pub fn offer(&mut self, kind: Kind, now: Duration) -> Option<Fate> {
+    pub fn offer(&mut self, kind: Kind, now: Duration) -> Option<KeyedRng> {
         let Sequence { rng, round, stage } = &mut self.sequences[kind as usize];
         let Stage::Waiting { until, skipped } = stage else { return None };
         let rng = Some(rng.of(*round)).filter(|_| now >= *until)?;
@@ -109,7 +109,7 @@ impl Schedule {
     }
 
     /// Begins a round's fault, and returns the source of its choices.
-    pub fn begin(&mut self, kind: Kind, now: Duration) -> Fate {
+    pub fn begin(&mut self, kind: Kind, now: Duration) -> KeyedRng {
         self.account(now);
         let Sequence { rng, round, stage } = &mut self.sequences[kind as usize];
         *stage = Stage::Active { since: now };

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_sim::base::fate::Fate;
+use quorate_sim::base::keyed_rng::KeyedRng;
 
 use crate::aimed::MAX_TARGET;
 use crate::cluster::{MEMBERS, POLL, lock};
@@ -52,18 +52,18 @@ pub fn start(sim: &Sim, connections: &Connections, fault_time: Duration) {
 
 /// Disturbs one connection at a time, or all of them.
 async fn disturb_connections(sim: Sim, connections: Connections) {
-    let kinds = |rng: Fate| {
+    let kinds = |rng: KeyedRng| {
         let mut open = vec![sim.id()];
         open.extend(lock(&connections).values().map(|connection| connection.client));
         let any = pick(rng.named("connection"), &open);
         let client = pick(rng.named("all"), &[sim.id(), any, any]);
         vec![Fault::CutOff(client), Fault::Disconnect(client)]
     };
-    seeded::alternate(&sim, Fate::new(sim.seed(), "connection faults"), kinds).await;
+    seeded::alternate(&sim, KeyedRng::new(sim.seed(), "connection faults"), kinds).await;
 }
 
 async fn add_latency(sim: Sim) {
-    let (sequence, cluster) = (Fate::new(sim.seed(), "added latency"), &sim.0.cluster);
+    let (sequence, cluster) = (KeyedRng::new(sim.seed(), "added latency"), &sim.0.cluster);
     let mut round = 0;
     while sequence.happens(LATENCY_PPM) && stay_calm(&sim, sequence, round).await {
         let rng = sequence.of(round);
@@ -86,12 +86,13 @@ async fn add_latency(sim: Sim) {
 /// Isolates a member that the program uses, or silences one of its connections. A correct program
 /// can go on with the others.
 async fn long_outages(sim: Sim, connections: Connections, outage: Outage, scale: Duration) {
-    let sequence = Fate::new(sim.seed(), "long outages").of(outage as u64);
+    let sequence = KeyedRng::new(sim.seed(), "long outages").of(outage as u64);
     if !sequence.happens(OUTAGE_PPM) {
         return;
     }
-    let below =
-        |rng: Fate, limit: Duration| Duration::from_millis(rng.below(limit.as_millis() as u64 + 1));
+    let below = |rng: KeyedRng, limit: Duration| {
+        Duration::from_millis(rng.below(limit.as_millis() as u64 + 1))
+    };
     let (shortest, longest) = (scale * OUTAGE_PERCENT.0 / 100, scale * OUTAGE_PERCENT.1 / 100);
     for round in 0.. {
         let rng = sequence.of(round);
@@ -112,7 +113,7 @@ async fn long_outages(sim: Sim, connections: Connections, outage: Outage, scale:
 
 impl Outage {
     /// Prefers a connection with a stream, because no error tells its client of an outage.
-    fn aim(self, connections: &Connections, rng: Fate) -> Option<Fault> {
+    fn aim(self, connections: &Connections, rng: KeyedRng) -> Option<Fault> {
         let connections = lock(connections);
         let mut candidates: Vec<&Arc<Connection>> = connections.values().collect();
         if candidates.iter().any(|it| it.has_stream.load(Relaxed)) {

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::{Aim, CALM_DURATION, CLIENTS, Fault, FaultKind, KEYS, Plan, Request, RequestKind};
-use crate::fate::Fate;
+use crate::keyed_rng::KeyedRng;
 use crate::protocol::Millis;
 use crate::stage::Stage;
 
@@ -12,19 +12,19 @@ const BUSY: RangeInclusive<Millis> = 300..=2500;
 
 struct Generator {
     plan: Plan,
-    fate: Fate,
+    rng: KeyedRng,
     draws: u64,
 }
 
 impl Plan {
     pub fn generate(stage: Stage, seed: u64) -> Self {
-        let fate = Fate::new(seed).of(stage.number());
+        let rng = KeyedRng::new(seed).of(stage.number());
         let sizes: &[u8] =
             if stage == Stage::Membership { &[3, 4, 4] } else { &[3, 3, 3, 4, 5, 5] };
-        let nodes = fate.named("nodes").pick(sizes).unwrap_or(3);
+        let nodes = rng.named("nodes").pick(sizes).unwrap_or(3);
         let (faults, requests) = (Vec::new(), Vec::new());
         let plan = Self { stage, seed, nodes, is_calm: seed % 20 == 1, faults, requests };
-        let mut generator = Generator { plan, fate, draws: 0 };
+        let mut generator = Generator { plan, rng, draws: 0 };
         match seed % 10 {
             _ if generator.plan.is_calm => generator.calm(),
             2 => generator.short_terms(),
@@ -46,7 +46,7 @@ impl Plan {
 impl Generator {
     fn draw(&mut self, range: RangeInclusive<u64>) -> u64 {
         self.draws += 1;
-        self.fate.of(self.draws).within(range)
+        self.rng.of(self.draws).within(range)
     }
 
     fn happens(&mut self, percent: u64) -> bool {

@@ -65,7 +65,7 @@ pub fn page(plan: &Plan, outcome: &Outcome, replay: &str) -> String {
         "verdict": verdict,
         "ops": [],
     });
-    quorate_timeline::page(replay, [about, story.logs(), story.news(end)])
+    quorate_timeline::page(replay, [about, story.logs(), story.take_events(end)])
 }
 
 fn lines(record: &Record, reports: &BTreeMap<NodeId, Report>) -> Vec<String> {

@@ -9,7 +9,7 @@ use super::host::{self, Host};
 use crate::checks::logs::LogChecker;
 use crate::checks::reads::{Moment, ReadChecker};
 use crate::checks::{Check, Property};
-use crate::fate::Fate;
+use crate::keyed_rng::KeyedRng;
 use crate::plan::{CLIENTS, KEYS, Plan, Request, RequestKind};
 use crate::protocol::{Input, Millis, NodeId, Operation, Reply, excerpt};
 use crate::stage::Stage;
@@ -26,7 +26,7 @@ const FIRST_EXTRA: u64 = 500;
 
 #[derive(Debug)]
 pub struct Clients {
-    fate: Fate,
+    rng: KeyedRng,
     stage: Stage,
     is_calm: bool,
     planned: VecDeque<Request>,
@@ -65,7 +65,7 @@ struct Call {
 impl Clients {
     pub fn new(plan: &Plan) -> Self {
         Self {
-            fate: Fate::new(plan.seed).named("clients"),
+            rng: KeyedRng::new(plan.seed).named("clients"),
             stage: plan.stage,
             is_calm: plan.is_calm,
             planned: plan.requests.iter().copied().collect(),
@@ -198,11 +198,11 @@ impl Clients {
             }
             RequestKind::Remove if self.members.len() < 3 => return None,
             RequestKind::Remove => {
-                let fate = self.fate.of(request.number);
+                let rng = self.rng.of(request.number);
                 let leader = host::latest_leader(hosts)
-                    .filter(|id| self.members.contains(id) && fate.happens(60));
+                    .filter(|id| self.members.contains(id) && rng.happens(60));
                 Operation::Remove(
-                    leader.or(fate
+                    leader.or(rng
                         .named("node")
                         .pick(&Vec::from_iter(self.members.iter().copied())))?,
                 )
@@ -219,11 +219,11 @@ impl Clients {
     }
 
     fn attempt(&mut self, number: u64, hosts: &[Host], reachable: &[NodeId], trace: &mut Trace) {
-        let fate = self.fate.of(number).of(trace.now - self.calls[&number].began.0);
+        let rng = self.rng.of(number).of(trace.now - self.calls[&number].began.0);
         let leaders = host::running(hosts, |host| host.leads() && reachable.contains(&host.id));
-        let prefers_leader = self.is_calm || fate.named("leader").happens(90);
-        let leader = fate.pick(&leaders).filter(|_| prefers_leader);
-        if let Some(node) = leader.or(fate.pick(reachable)) {
+        let prefers_leader = self.is_calm || rng.named("leader").happens(90);
+        let leader = rng.pick(&leaders).filter(|_| prefers_leader);
+        if let Some(node) = leader.or(rng.pick(reachable)) {
             self.send(number, node, trace);
         }
     }

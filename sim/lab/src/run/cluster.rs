@@ -8,7 +8,7 @@ use super::queue::{Event, Queue};
 use super::{Stop, Threat};
 use crate::checks::logs::{LogChecker, Step};
 use crate::checks::{Property, Violation};
-use crate::fate::Fate;
+use crate::keyed_rng::KeyedRng;
 use crate::plan::{Aim, FaultKind, Plan};
 use crate::process::{Program, StepError};
 use crate::protocol::{
@@ -24,7 +24,7 @@ const MAX_BYTES: usize = 256 << 20;
 pub struct Cluster<'a> {
     pub plan: &'a Plan,
     program: &'a Program,
-    fate: Fate,
+    rng: KeyedRng,
     pub hosts: Vec<Host>,
     pub queue: Queue,
     pub network: Network,
@@ -43,7 +43,7 @@ impl<'a> Cluster<'a> {
         Self {
             plan,
             program,
-            fate: Fate::new(plan.seed),
+            rng: KeyedRng::new(plan.seed),
             hosts: Vec::new(),
             queue: Queue::default(),
             network: Network::new(plan.seed),
@@ -123,12 +123,12 @@ impl<'a> Cluster<'a> {
             return Ok(());
         }
         let (program, Plan { stage, nodes, .. }) = (self.program, self.plan);
-        let fate = self.fate.named("start").of(id);
+        let rng = self.rng.named("start").of(id);
         let host = self.host(id);
         host.process = Some(program.spawn().map_err(Stop::Abort)?);
         host.starts += 1;
         host.disk.remaining = None;
-        let (seed, disk) = (fate.of(host.starts).below(1 << 31), host.disk.content());
+        let (seed, disk) = (rng.of(host.starts).below(1 << 31), host.disk.content());
         self.logs.on_start(id);
         self.step(id, Input::Start { stage: *stage, id, nodes: *nodes, seed, disk })
     }
@@ -186,7 +186,7 @@ impl<'a> Cluster<'a> {
         }
         for reply in &replies {
             let is_lost =
-                self.faults.has(FaultKind::LostReplies) && self.fate.of(reply.id).happens(50);
+                self.faults.has(FaultKind::LostReplies) && self.rng.of(reply.id).happens(50);
             self.clients.on_reply(node, reply, is_lost, &self.logs, &mut self.trace)?;
         }
         self.check_limits()?;
@@ -289,7 +289,7 @@ impl<'a> Cluster<'a> {
             values: excerpt(values.as_str(), 400),
         });
         let latency = if self.faults.has(FaultKind::SlowDisks) { 15..=40 } else { 1..=3 };
-        let done = now + self.fate.named("disk").of(node).of(now).within(latency);
+        let done = now + self.rng.named("disk").of(node).of(now).within(latency);
         let host = self.host(node);
         host.disk.submit(write);
         // Writes overlap but do not overtake each other, so many small ones cost no more than one.
@@ -303,7 +303,7 @@ impl<'a> Cluster<'a> {
     fn set_timer(&mut self, node: NodeId, name: String, Timer { min, max }: Timer) {
         let host = &mut self.hosts[usize::from(node) - 1];
         let expired = host.expired_timers.get(&name).copied().unwrap_or(0);
-        let fate = self.fate.named(&name).of(node).of(host.report.term).of(expired);
+        let rng = self.rng.named(&name).of(node).of(host.report.term).of(expired);
         let (favors_former, part) =
             (self.faults.has(FaultKind::FormerLeadersFirst), (max - min) / 4);
         let range = if self.faults.has(FaultKind::CloseTimers) {
@@ -316,7 +316,7 @@ impl<'a> Cluster<'a> {
             min..=max
         };
         let ticket =
-            self.queue.push(self.trace.now + fate.within(range), Event::Timer(node, name.clone()));
+            self.queue.push(self.trace.now + rng.within(range), Event::Timer(node, name.clone()));
         if let Some(replaced) = host.timers.insert(name, ticket) {
             self.queue.cancel(replaced);
         }

@@ -1,7 +1,7 @@
 //! Begins and ends a plan's faults, and aims them at what the nodes report.
 
 use super::host::{self, Host, names};
-use crate::fate::Fate;
+use crate::keyed_rng::KeyedRng;
 use crate::plan::{Aim, Fault, FaultKind, Plan};
 use crate::protocol::{Millis, NodeId};
 use crate::trace::{Record, Trace};
@@ -18,7 +18,7 @@ pub enum Effect {
 
 #[derive(Debug)]
 pub struct Faults {
-    fate: Fate,
+    rng: KeyedRng,
     waiting: Vec<Fault>,
     active: Vec<Active>,
     pub effects: Vec<Effect>,
@@ -81,8 +81,8 @@ impl Partition {
 
 impl Faults {
     pub fn new(plan: &Plan) -> Self {
-        let (fate, waiting) = (Fate::new(plan.seed).named("faults"), plan.faults.clone());
-        Self { fate, waiting, active: Vec::new(), effects: Vec::new(), joining: None }
+        let (rng, waiting) = (KeyedRng::new(plan.seed).named("faults"), plan.faults.clone());
+        Self { rng, waiting, active: Vec::new(), effects: Vec::new(), joining: None }
     }
 
     pub fn is_finished(&self) -> bool {
@@ -108,7 +108,7 @@ impl Faults {
         self.end(trace, |active| active.until <= now);
         self.waiting.retain(|fault| now <= fault.at + AIM_TIMEOUT);
         for fault in std::mem::take(&mut self.waiting) {
-            let pick = |nodes: Vec<NodeId>| self.fate.of(fault.number).pick(&nodes);
+            let pick = |nodes: Vec<NodeId>| self.rng.of(fault.number).pick(&nodes);
             let node = match fault.aim {
                 _ if now < fault.at => None,
                 Aim::AnyNode => pick(host::running(hosts, |_| true)),
@@ -224,7 +224,7 @@ impl Faults {
         let half = host::reports(hosts).len() / 2;
         let reachable = host::running(hosts, |host| host.id != node && !self.is_cut(node, host.id));
         let joining = self.joining.filter(|id| reachable.contains(id));
-        let others = |count| self.fate.of(fault.number).sample(reachable.clone(), count);
+        let others = |count| self.rng.of(fault.number).sample(reachable.clone(), count);
         match fault.kind {
             FaultKind::Isolate { with_minority } | FaultKind::Depose { with_minority, .. } => {
                 let mut group = match joining {

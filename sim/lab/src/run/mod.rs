@@ -21,7 +21,7 @@ use self::host::names;
 use self::queue::Event;
 use crate::checks::calm::{CalmChecker, check_budget};
 use crate::checks::{Property, Violation};
-use crate::fate::Fate;
+use crate::keyed_rng::KeyedRng;
 use crate::plan::{CALM_DURATION, Plan};
 use crate::process::{Abort, Program};
 use crate::protocol::{LOG_LIMIT, Millis, NodeId};
@@ -271,11 +271,11 @@ impl Run<'_> {
             }
             cluster.start(*node)?;
         }
-        let (fate, plan) = (Fate::new(cluster.plan.seed).named("majority"), cluster.plan);
-        if plan.is_calm || plan.stage == Stage::Membership || fate.happens(50) {
+        let (rng, plan) = (KeyedRng::new(cluster.plan.seed).named("majority"), cluster.plan);
+        if plan.is_calm || plan.stage == Stage::Membership || rng.happens(50) {
             return self.connect_everyone(now);
         }
-        let minority = fate.sample(nodes.clone(), (nodes.len() - 1) / 2);
+        let minority = rng.sample(nodes.clone(), (nodes.len() - 1) / 2);
         nodes.retain(|node| !minority.contains(node));
         cluster.trace.push(Record::Lab(format!(
             "{} are now connected, and must make progress",

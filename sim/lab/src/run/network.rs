@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::faults::Faults;
 use super::queue::{Event, Queue};
-use crate::fate::Fate;
+use crate::keyed_rng::KeyedRng;
 use crate::plan::FaultKind;
 use crate::protocol::{Message, Millis, NodeId, Report, Role};
 
@@ -13,7 +13,7 @@ const OLD_COPIES: u64 = 4;
 
 #[derive(Debug)]
 pub struct Network {
-    fate: Fate,
+    rng: KeyedRng,
     pub messages: u64,
     /// What was sent to each node, and its role at that time.
     history: BTreeMap<NodeId, Vec<(Role, Message)>>,
@@ -21,7 +21,7 @@ pub struct Network {
 
 impl Network {
     pub fn new(seed: u64) -> Self {
-        Self { fate: Fate::new(seed).named("network"), messages: 0, history: BTreeMap::new() }
+        Self { rng: KeyedRng::new(seed).named("network"), messages: 0, history: BTreeMap::new() }
     }
 
     /// `position` counts the messages of one step, and `role` is the recipient's.
@@ -33,21 +33,21 @@ impl Network {
         faults: &Faults,
         queue: &mut Queue,
     ) {
-        let fate = self.fate.of(message.from).of(message.to).of(message.sent).of(position);
+        let rng = self.rng.of(message.from).of(message.to).of(message.sent).of(position);
         let (mut copies, mut loss, mut max_delay) = (1, 0, 0);
         for kind in faults.kinds() {
             match kind {
                 FaultKind::Loss { percent } => loss = percent,
                 FaultKind::Delay { max } => max_delay = max,
-                FaultKind::Duplicates if fate.named("duplicate").happens(40) => copies = 2,
+                FaultKind::Duplicates if rng.named("duplicate").happens(40) => copies = 2,
                 _ => {}
             }
         }
-        for fate in (0..copies).map(|copy: u64| fate.of(copy)) {
-            let is_late = fate.named("late").happens(40);
-            let delay = fate.within(1..=5)
-                + if is_late { fate.named("delay").within(0..=max_delay) } else { 0 };
-            if !fate.named("loss").happens(loss) {
+        for rng in (0..copies).map(|copy: u64| rng.of(copy)) {
+            let is_late = rng.named("late").happens(40);
+            let delay = rng.within(1..=5)
+                + if is_late { rng.named("delay").within(0..=max_delay) } else { 0 };
+            if !rng.named("loss").happens(loss) {
                 queue.push(message.sent + delay, Event::Deliver(message.clone()));
             }
         }
@@ -65,19 +65,19 @@ impl Network {
         now: Millis,
         queue: &mut Queue,
     ) {
-        let fate = self.fate.named("old").of(node).of(now);
+        let rng = self.rng.named("old").of(node).of(now);
         let Some(history) = self.history.get(&node) else { return };
         let same_role = history.iter().filter(|(role, _)| *role == after.role);
         let old = Vec::from_iter(same_role.map(|(_, message)| message));
         let count = if (before.role, before.term) == (after.role, after.term) {
-            u64::from(fate.happens(30))
+            u64::from(rng.happens(30))
         } else {
             OLD_COPIES
         };
-        for fate in (0..count).map(|copy| fate.of(copy)) {
+        for rng in (0..count).map(|copy| rng.of(copy)) {
             // Recent messages are the likeliest to look valid.
-            let age = fate.named("age").pick(&[4, 16, usize::MAX]).unwrap_or(0);
-            if let Some(message) = fate.pick(&old[old.len().saturating_sub(age)..]) {
+            let age = rng.named("age").pick(&[4, 16, usize::MAX]).unwrap_or(0);
+            if let Some(message) = rng.pick(&old[old.len().saturating_sub(age)..]) {
                 queue.push(now + 1, Event::Redeliver(message.clone()));
             }
         }

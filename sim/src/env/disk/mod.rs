@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use quorate_core::wal::{FileOp, ReadDisk, SECTOR};
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 
 /// The files of one directory. The WAL, the snapshots and the identity file each have their own.
 #[derive(Clone, Debug, Default)]
@@ -94,7 +94,7 @@ impl Disk {
     }
 
     /// Simulates a process kill during `op`. A write may leave a prefix of its sectors.
-    pub fn interrupt(&mut self, op: &FileOp, rng: Fate) {
+    pub fn interrupt(&mut self, op: &FileOp, rng: KeyedRng) {
         if let FileOp::Write { name, offset, bytes } = op {
             let sectors = bytes.len().div_ceil(SECTOR) as u64;
             let done = rng.below(sectors + 1) as usize * SECTOR;
@@ -104,7 +104,7 @@ impl Disk {
 
     /// Fails an fsync of this file. One version of each unsynced sector remains, and readers see
     /// it.
-    pub fn fail_sync(&mut self, name: &str, rng: Fate) -> Outage {
+    pub fn fail_sync(&mut self, name: &str, rng: KeyedRng) -> Outage {
         let mut outage = Outage::default();
         self.file(name).lose_writes(rng, &mut outage);
         outage
@@ -112,7 +112,7 @@ impl Disk {
 
     /// Flips one bit in a file that `among` selects, at or before its last nonzero byte. Returns
     /// the file name and offset, or `None` if no selected file has data.
-    pub fn rot(&mut self, among: impl Fn(&str) -> bool, rng: Fate) -> Option<(String, usize)> {
+    pub fn rot(&mut self, among: impl Fn(&str) -> bool, rng: KeyedRng) -> Option<(String, usize)> {
         let written = |file: &File| file.platter.iter().rposition(|byte| *byte != 0);
         let files = self.names.iter().filter(|(name, _)| among(name));
         let files: Vec<(String, u64, usize)> = files
@@ -130,7 +130,7 @@ impl Disk {
     }
 
     /// Simulates a power loss, leaving the state that a restart will read.
-    pub fn lose_power(&mut self, rng: Fate) -> Outage {
+    pub fn lose_power(&mut self, rng: KeyedRng) -> Outage {
         let mut outage = Outage::default();
         // A removal may be lost, so include files that only the durable directory still lists.
         let directories = self.names.iter().chain(self.durable_names.iter());
@@ -287,7 +287,7 @@ impl File {
         self.synced_once = true;
     }
 
-    fn lose_power(&mut self, rng: Fate, outage: &mut Outage) {
+    fn lose_power(&mut self, rng: KeyedRng, outage: &mut Outage) {
         self.lose_writes(rng, outage);
         if !self.synced_once && rng.named("size").happens(500_000) {
             self.platter = Bytes::new();
@@ -296,7 +296,7 @@ impl File {
     }
 
     /// The platter gets one version of each unsynced sector: the old one, or that of some write.
-    fn lose_writes(&mut self, rng: Fate, outage: &mut Outage) {
+    fn lose_writes(&mut self, rng: KeyedRng, outage: &mut Outage) {
         let mut reached = Vec::new();
         for sector in self.unsynced_sectors() {
             let touching = self.unsynced.iter().filter(|write| overlap(write, sector).is_some());
@@ -374,7 +374,7 @@ fn overwrite(content: &mut BytesMut, offset: usize, bytes: &[u8]) {
 
 /// How many of a sector's unsynced writes survive. In a quarter of all cases no sector of a
 /// file keeps any, in another quarter each keeps all; otherwise each is decided on its own.
-fn surviving_writes(rng: Fate, sector: usize, versions: u64) -> u64 {
+fn surviving_writes(rng: KeyedRng, sector: usize, versions: u64) -> u64 {
     match rng.named("mood").below(4) {
         0 => 0,
         1 => versions,

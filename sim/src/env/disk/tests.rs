@@ -37,7 +37,7 @@ fn what_was_synced_survives_every_power_loss() {
             FileOp::SyncDir,
             write("a", 1024, vec![9; 1024]),
         ]);
-        disk.lose_power(Fate::new(seed, "disk"));
+        disk.lose_power(KeyedRng::new(seed, "disk"));
         assert_eq!(content(&disk, "a")[100..1024], [7; 924], "seed {seed}");
     }
 }
@@ -48,7 +48,7 @@ fn unsynced_sectors_are_lost_kept_and_mixed() {
     for seed in 0..100 {
         let ops = [create("a", 3), sync("a"), FileOp::SyncDir, write("a", 0, vec![5; 3 * SECTOR])];
         let mut disk = disk(&ops);
-        let outage = disk.lose_power(Fate::new(seed, "disk"));
+        let outage = disk.lose_power(KeyedRng::new(seed, "disk"));
         assert_eq!(outage.lost + outage.kept, 3);
         let sectors: Vec<u8> = content(&disk, "a").chunks(SECTOR).map(|sector| sector[0]).collect();
         assert!(content(&disk, "a").chunks(SECTOR).all(|s| s.iter().all(|byte| *byte == s[0])));
@@ -63,7 +63,7 @@ fn a_sector_written_twice_may_come_back_in_any_of_its_versions() {
     for seed in 0..100 {
         let (one, two) = (write("a", 0, vec![1; SECTOR]), write("a", 0, vec![2; SECTOR]));
         let mut disk = disk(&[create("a", 1), sync("a"), FileOp::SyncDir, one, two]);
-        disk.lose_power(Fate::new(seed, "disk"));
+        disk.lose_power(KeyedRng::new(seed, "disk"));
         seen.insert(content(&disk, "a")[0]);
     }
     assert_eq!(seen.into_iter().collect::<Vec<_>>(), [0, 1, 2]);
@@ -78,7 +78,7 @@ fn directory_changes_survive_independently_and_rename_is_atomic() {
         let mut disk = disk(&[create("old", 1), FileOp::SyncDir, create("a", 1), sync("a")]);
         disk.execute(&rename);
         disk.execute(&remove);
-        disk.lose_power(Fate::new(seed, "disk"));
+        disk.lose_power(KeyedRng::new(seed, "disk"));
         let Ok(names) = disk.list();
         seen.insert(names.join(" "));
     }
@@ -88,7 +88,7 @@ fn directory_changes_survive_independently_and_rename_is_atomic() {
 #[test]
 fn a_killed_process_loses_nothing_it_wrote() {
     let mut disk = disk(&[create("a", 4), write("a", 0, vec![3; SECTOR])]);
-    disk.interrupt(&write("a", 512, vec![4; 3 * SECTOR]), Fate::new(5, "disk"));
+    disk.interrupt(&write("a", 512, vec![4; 3 * SECTOR]), KeyedRng::new(5, "disk"));
     let bytes = content(&disk, "a");
     assert_eq!(bytes[..SECTOR], [3; SECTOR]);
     let whole = bytes[SECTOR..].iter().filter(|byte| **byte == 4).count();
@@ -135,10 +135,10 @@ fn failed_sync_drops_the_cache() {
     for seed in 0..100 {
         let ops = [create("a", 3), sync("a"), FileOp::SyncDir, write("a", 0, vec![5; 3 * SECTOR])];
         let mut disk = disk(&ops);
-        let outage = disk.fail_sync("a", Fate::new(seed, "eio"));
+        let outage = disk.fail_sync("a", KeyedRng::new(seed, "eio"));
         assert_eq!(outage.lost + outage.kept, 3);
         let left = content(&disk, "a");
-        disk.lose_power(Fate::new(seed, "disk"));
+        disk.lose_power(KeyedRng::new(seed, "disk"));
         assert_eq!(content(&disk, "a"), left, "seed {seed}: nothing is left in between");
         seen.insert(left[0] + left[SECTOR] + left[2 * SECTOR]);
     }
@@ -151,11 +151,13 @@ fn corruption_flips_one_bit_of_written_data() {
         let mut disk =
             disk(&[create("a", 3), write("a", 0, vec![1; 600]), sync("a"), create("b", 1)]);
         let before = content(&disk, "a");
-        let Some((name, at)) = disk.rot(|_| true, Fate::new(seed, "rot")) else { panic!("no rot") };
+        let Some((name, at)) = disk.rot(|_| true, KeyedRng::new(seed, "rot")) else {
+            panic!("no rot")
+        };
         assert!(name == "a" && at < 600, "seed {seed}: {name} at {at}");
         let flipped = |(old, new): (&u8, &u8)| (old ^ new).count_ones();
         let after = content(&disk, "a");
         assert_eq!(before.iter().zip(&after).map(flipped).sum::<u32>(), 1, "seed {seed}");
-        assert_eq!(disk.rot(|name| name == "b", Fate::new(seed, "rot")), None, "b is empty");
+        assert_eq!(disk.rot(|name| name == "b", KeyedRng::new(seed, "rot")), None, "b is empty");
     }
 }

@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 use quorate_core::link::{Beat, ConnectionId};
 
 use super::latencies::Latencies;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::Micros;
 use crate::plan::{LinkLatency, Settings};
 
@@ -62,7 +62,7 @@ pub enum Signal {
 
 #[derive(Debug)]
 struct Connection {
-    rng: Fate,
+    rng: KeyedRng,
     owners: [Option<EndOwner>; 2],
     /// The members at the two ends, whether they have accepted it or not.
     hosts: [usize; 2],
@@ -81,7 +81,7 @@ struct Connection {
 /// All connections of a run.
 #[derive(Debug)]
 pub struct Connections {
-    rng: Fate,
+    rng: KeyedRng,
     latencies: Latencies,
     jitter: Micros,
     all: Vec<Connection>,
@@ -105,7 +105,7 @@ impl Connections {
             undialable[member] = 1;
         }
         Self {
-            rng: Fate::new(settings.seed, "connection"),
+            rng: KeyedRng::new(settings.seed, "connection"),
             latencies: Latencies::new(settings, latencies),
             jitter: settings.jitter,
             all: Vec::new(),
@@ -177,7 +177,7 @@ impl Connections {
     }
 
     /// Returns the source of random decisions about what is sent from an end.
-    pub(super) fn fate(&self, end: End) -> Fate {
+    pub(super) fn rng(&self, end: End) -> KeyedRng {
         self.all[end.connection].rng.of(end.side as u64)
     }
 

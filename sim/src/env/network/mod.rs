@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   envelope --encode, decode--> cut? lost? how late? twice? --> in flight --> inbox
-//!                                 ^ decided by link, kind, term, index and copy (`base/fate.rs`)
+//!                                 ^ decided by link, kind, term, index and copy (`base/keyed_rng.rs`)
 //! ```
 //! Random decisions about a message depend on its identity, not on when it is sent. The identity
 //! consists of its link, kind, term, index or round, and the number of earlier messages that match
@@ -28,8 +28,8 @@ use quorate_core::raft::{Envelope, Message};
 
 use crate::base::counters::{Counter, Counters};
 use crate::base::fast_map::FastMap;
-use crate::base::fate::{ALWAYS, Fate};
 use crate::base::ids::index_of;
+use crate::base::keyed_rng::{ALWAYS, KeyedRng};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{DroppedMessage, FaultKind, LinkLatency, Settings};
 
@@ -54,7 +54,7 @@ struct LinkFault {
 
 impl LinkFault {
     /// Returns the source of its further decisions about a message, if it affects that message.
-    fn roll(&self, rng: Fate, from: usize, to: usize) -> Option<Fate> {
+    fn roll(&self, rng: KeyedRng, from: usize, to: usize) -> Option<KeyedRng> {
         let here = self.member.is_none_or(|member| member == from || member == to);
         let roll = rng.named("weather").of(u64::from(self.fault));
         (here && roll.happens(self.rate)).then_some(roll)
@@ -117,7 +117,7 @@ pub fn encoded(envelope: &Envelope) -> Vec<u8> {
 pub struct Network {
     /// The individual connections, in plans that simulate them.
     pub connections: Connections,
-    rng: Fate,
+    rng: KeyedRng,
     members: usize,
     latencies: Latencies,
     jitter: Micros,
@@ -150,7 +150,7 @@ impl Network {
         let latencies = Latencies::new(settings, latencies);
         Self {
             connections,
-            rng: Fate::new(settings.seed, "link"),
+            rng: KeyedRng::new(settings.seed, "link"),
             members,
             uploads: uploads(settings, &latencies),
             latencies,
@@ -177,7 +177,7 @@ impl Network {
         schedule: &mut impl FnMut(Micros, MessageId),
     ) {
         let (from, to) = (index_of(envelope.from), index_of(envelope.to));
-        let rng = self.next_fate(&envelope);
+        let rng = self.next_rng(&envelope);
         counters.count(Counter::Sent);
         let link = self.link(from, to);
         let (last_time, last_position) = self.last_sends[link];
@@ -346,7 +346,7 @@ impl Network {
         from * self.members + to
     }
 
-    fn next_fate(&mut self, envelope: &Envelope) -> Fate {
+    fn next_rng(&mut self, envelope: &Envelope) -> KeyedRng {
         let rng = identity(self.rng, envelope);
         let copy = self.copies.entry(rng.number()).or_insert(0);
         *copy += 1;
@@ -354,7 +354,7 @@ impl Network {
     }
 
     /// Decides what the faults do to a message, and records which of them had an effect.
-    fn disturb(&mut self, rng: Fate, from: usize, to: usize) -> Disturbance {
+    fn disturb(&mut self, rng: KeyedRng, from: usize, to: usize) -> Disturbance {
         let disturbance = self.disturbance(rng, from, to);
         for fault in self.link_faults.iter_mut().filter(|fault| !fault.has_hit) {
             let applies = fault.kind == Kind::Loss || !disturbance.lost;
@@ -363,7 +363,7 @@ impl Network {
         disturbance
     }
 
-    fn disturbance(&self, rng: Fate, from: usize, to: usize) -> Disturbance {
+    fn disturbance(&self, rng: KeyedRng, from: usize, to: usize) -> Disturbance {
         let mut disturbance = Disturbance::default();
         for each in &self.link_faults {
             let Some(roll) = each.roll(rng, from, to) else { continue };
@@ -391,7 +391,7 @@ impl Network {
     }
 
     /// The additional latency of a stream's frame that leaves at `departure`.
-    fn frame_jitter(&self, frame: Fate, link: usize, departure: Micros) -> Micros {
+    fn frame_jitter(&self, frame: KeyedRng, link: usize, departure: Micros) -> Micros {
         let of_period = |period| self.rng.named("jitter").of(link as u64).of(departure / period);
         self.jitter_period.map_or(frame, of_period).below(self.jitter + 1)
     }
@@ -399,7 +399,7 @@ impl Network {
     fn arrival(
         &mut self,
         now: Micros,
-        rng: Fate,
+        rng: KeyedRng,
         (from, to): (usize, usize),
         disturbance: Disturbance,
         counters: &mut Counters,
@@ -430,7 +430,7 @@ fn uploads(settings: &Settings, latencies: &Latencies) -> Vec<Upload> {
     if settings.upload_queue == 0 {
         return Vec::new();
     }
-    let (members, rng) = (settings.machines(), Fate::new(settings.seed, "uploads"));
+    let (members, rng) = (settings.machines(), KeyedRng::new(settings.seed, "uploads"));
     let upload = |link: usize| {
         let (from, to) = (link / members, link % members);
         let bottleneck = Bottleneck {
@@ -445,7 +445,7 @@ fn uploads(settings: &Settings, latencies: &Latencies) -> Vec<Upload> {
 }
 
 /// The identity of a message, which does not depend on what else happens in the run.
-fn identity(rng: Fate, envelope: &Envelope) -> Fate {
+fn identity(rng: KeyedRng, envelope: &Envelope) -> KeyedRng {
     let (first, second) = match &envelope.message {
         Message::RequestPreVote { last } | Message::RequestVote { last } => {
             (last.index.0, last.term.0)

@@ -183,11 +183,11 @@ impl<T> Streams<T> {
         let rtt = round_trip(network, stream.link);
         for frame in stream.frames.range(stream.arrivals.len()..) {
             stream.transmissions += 1;
-            let rng = network.connections.fate(end).of(stream.transmissions);
-            let fate = network.disturb(rng, from, to);
-            let mut delay = fate.delay + fate.overtaken_for.unwrap_or(0);
+            let rng = network.connections.rng(end).of(stream.transmissions);
+            let disturbance = network.disturb(rng, from, to);
+            let mut delay = disturbance.delay + disturbance.overtaken_for.unwrap_or(0);
             counters.add(Counter::Delayed, u64::from(delay > 0));
-            if fate.lost {
+            if disturbance.lost {
                 counters.count(Counter::Lost);
                 if network.disturbance(rng.named("retransmission"), from, to).lost {
                     return;

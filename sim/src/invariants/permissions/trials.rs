@@ -15,7 +15,7 @@ use quorate_core::store::{Store, Target};
 
 use super::users::{Access, Users};
 use super::{access_denial, key_access, of_delete, of_put, of_range, of_txn, range_access};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::invariants::wording;
 use crate::plan::Name;
 use crate::workloads::clients::requests::key_name;
@@ -29,12 +29,12 @@ const KEYS: u64 = 7;
 const LEASES: u64 = 4;
 
 /// Describes a request that the store would wrongly permit or deny, if a trial finds one.
-pub fn find_wrong_decision(store: &Store, users: &Users, rng: Fate) -> Option<String> {
+pub fn find_wrong_decision(store: &Store, users: &Users, rng: KeyedRng) -> Option<String> {
     let trials = if users.auth_enabled { TRIALS } else { 0 };
     (0..trials).find_map(|nth| trial(store, users, rng.of(nth)))
 }
 
-fn trial(store: &Store, users: &Users, rng: Fate) -> Option<String> {
+fn trial(store: &Store, users: &Users, rng: KeyedRng) -> Option<String> {
     let user = Name::Number(rng.named("user").below(USERS) as u8).user();
     let login = Login { user: user.as_str().into(), revision: None };
     if !users.has(Some(&login)) {
@@ -85,7 +85,7 @@ fn mismatch(
 }
 
 /// Generates a random KV request.
-fn operation(rng: Fate) -> Op {
+fn operation(rng: KeyedRng) -> Op {
     let (key, range_end) = keys(rng);
     let prev_kv = rng.named("prev").below(2) == 0;
     match rng.named("what").below(4) {
@@ -105,7 +105,7 @@ fn operation(rng: Fate) -> Op {
 }
 
 /// Generates a single key, a short range, or an open-ended range.
-fn keys(rng: Fate) -> (Bytes, Bytes) {
+fn keys(rng: KeyedRng) -> (Bytes, Bytes) {
     let key = |number: u64| key_name(number as u8);
     let first = rng.named("key").below(KEYS);
     let end = match rng.named("end").below(5) {

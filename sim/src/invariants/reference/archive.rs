@@ -17,7 +17,7 @@ use quorate_core::types::{Index, LeaseId, Seconds};
 use super::Reference;
 use super::keys::Keys;
 use crate::base::counters::Counter;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Check;
@@ -182,7 +182,7 @@ impl Restores {
         listed.filter(|(_, (state, _))| state.revision == revision).map(|(index, _)| *index).max()
     }
 
-    fn compare(&self, store: &Store, keys: &Keys, rng: Fate) -> Result<(), String> {
+    fn compare(&self, store: &Store, keys: &Keys, rng: KeyedRng) -> Result<(), String> {
         let (expected, _) =
             self.states.get(&store.applied().index).ok_or("no member applied it")?;
         if State::of(store) != *expected {
@@ -223,7 +223,7 @@ fn last_time(name: &str) -> Option<u64> {
     u64::from_str_radix(name.rsplit('-').nth(1)?, 16).ok()
 }
 
-fn between(rng: Fate, low: i64, high: i64) -> i64 {
+fn between(rng: KeyedRng, low: i64, high: i64) -> i64 {
     low + rng.below(high.abs_diff(low) + 1).cast_signed()
 }
 

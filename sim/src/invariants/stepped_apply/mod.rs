@@ -19,7 +19,7 @@ use quorate_core::request::RequestOutcome;
 use quorate_core::store::{Applier, Image, Revision, Store, Values};
 
 use super::wording;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
@@ -76,7 +76,7 @@ impl Checker for SteppedApply {
 }
 
 impl Stores {
-    fn new(rng: Fate) -> Self {
+    fn new(rng: KeyedRng) -> Self {
         let mut stepped = Store::new();
         stepped.limit_cache(pick(rng, "cache", &[0, 0, 100, 500]));
         let backend = History::of(&mut stepped, pick(rng, "recent", &[1, 10, 1000]));
@@ -93,7 +93,7 @@ impl Stores {
         }
     }
 
-    fn apply(&mut self, mut entries: &[Entry], rng: Fate) -> Result<(), String> {
+    fn apply(&mut self, mut entries: &[Entry], rng: KeyedRng) -> Result<(), String> {
         self.applier.budget = pick(rng, "budget", &[1, 2, 3, 8, 1000]);
         self.applier.event_bytes = pick(rng, "events", &[0, 1, 100, usize::MAX]);
         self.applier.response_bytes = pick(rng, "response", &[10, 400, usize::MAX, usize::MAX]);
@@ -178,7 +178,7 @@ fn may_need_values(entry: &Entry) -> bool {
         || matches!(action, Some(Action::Txn(_)))
 }
 
-fn pick<T: Copy>(rng: Fate, name: &str, all: &[T]) -> T {
+fn pick<T: Copy>(rng: KeyedRng, name: &str, all: &[T]) -> T {
     all[rng.named(name).below(all.len() as u64) as usize]
 }
 

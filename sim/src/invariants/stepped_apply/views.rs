@@ -7,7 +7,7 @@ use quorate_core::store::{BackupStep, Detail, Step, Store};
 
 use super::effects::Event;
 use super::same;
-use crate::base::fate::{Fate, fold};
+use crate::base::keyed_rng::{KeyedRng, fold};
 use crate::cluster::CLUSTER;
 use crate::cluster::backups::Content;
 
@@ -21,7 +21,7 @@ pub fn compare_position(stepped: &Store, plain: &Store) -> Result<(), String> {
 }
 
 /// Compares the leases, and the result of one kind of read.
-pub fn compare(stepped: &Store, plain: &Store, rng: Fate) -> Result<(), String> {
+pub fn compare(stepped: &Store, plain: &Store, rng: KeyedRng) -> Result<(), String> {
     same("attaches to a lease", attached(stepped), attached(plain))?;
     match rng.named("view").below(10) {
         0 => same("has the full hash", [stepped.full_hash()], [plain.full_hash()]),
@@ -49,7 +49,7 @@ fn attached(store: &Store) -> impl Iterator<Item = (i64, Bytes)> {
     ids.flat_map(|id| store.keys_of(id).map(move |key| (id.0, Bytes::copy_from_slice(key))))
 }
 
-fn range(store: &Store, rng: Fate) -> RangeResponse {
+fn range(store: &Store, rng: KeyedRng) -> RangeResponse {
     let request = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),

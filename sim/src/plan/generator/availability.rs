@@ -2,7 +2,7 @@
 //! unaffected members must succeed (`invariants/availability.rs`).
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::plan::{AvailabilityCheck, Settings};
 
 /// How many plans in a million have no faults.
@@ -19,7 +19,7 @@ const MIN_CHUNK_BYTES: u64 = 2000;
 impl PlanBuilder {
     /// Takes all faults out of some plans, and adds a disturbance to some.
     pub(super) fn availability(&mut self) {
-        let rng = Fate::new(self.settings.seed, "availability");
+        let rng = KeyedRng::new(self.settings.seed, "availability");
         let (settings, defaults) = (&mut self.settings, Settings::DEFAULT);
         if rng.named("calm").happens(FAULT_FREE_PPM) {
             self.faults.clear();

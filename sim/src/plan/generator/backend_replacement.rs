@@ -3,7 +3,7 @@
 //! There are only a few such steps, so faults with other triggers rarely hit one.
 
 use super::{PlanBuilder, Profile};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
@@ -15,7 +15,7 @@ const STEPS: u64 = 9;
 impl PlanBuilder {
     /// Adds a crash, and perhaps a power loss right after the next start.
     pub(super) fn crash_during_replacement(&mut self) {
-        let rng = Fate::new(self.settings.seed, "replacement");
+        let rng = KeyedRng::new(self.settings.seed, "replacement");
         if self.profile != Profile::Behind || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

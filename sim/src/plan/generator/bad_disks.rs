@@ -2,7 +2,7 @@
 //! members, or together with other faults.
 
 use super::Density;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{
     Actor, FaultKind, Keys, Lease, Op, Plan, Put, PutLease, Range, Request, Settings, Target,
@@ -18,7 +18,7 @@ const KEYS: u64 = 12;
 
 impl Plan {
     pub(super) fn with_bad_disks(mut self, density: Density) -> Self {
-        let (rng, settings) = (Fate::new(self.settings.seed, "bad disks"), &mut self.settings);
+        let (rng, settings) = (KeyedRng::new(self.settings.seed, "bad disks"), &mut self.settings);
         if density == Density::Usual && rng.named("alone").happens(SINGLE_FAULT_PPM) {
             return single_fault(settings.seed, rng);
         }
@@ -39,14 +39,14 @@ impl Plan {
     /// Leaves so little space in some plans that a paused member's backlog does not fit.
     pub(super) fn with_tight_wal_disks(mut self) -> Self {
         let is_low = self.faults.iter().any(|it| matches!(it.what, FaultKind::LowDiskSpace(_)));
-        if is_low && Fate::new(self.settings.seed, "tight WAL disk").below(2) == 0 {
+        if is_low && KeyedRng::new(self.settings.seed, "tight WAL disk").below(2) == 0 {
             self.settings.low_wal_space_bytes = 1000;
         }
         self
     }
 }
 
-fn single_fault(seed: u64, rng: Fate) -> Plan {
+fn single_fault(seed: u64, rng: KeyedRng) -> Plan {
     let pick = |name, all: &[u64]| all[rng.named(name).below(all.len() as u64) as usize];
     let (members, election) =
         (pick("members", &[3, 3, 5]), pick("election", &[200, 400, 1000]) * MILLI);
@@ -96,7 +96,7 @@ fn single_fault(seed: u64, rng: Fate) -> Plan {
     plan
 }
 
-fn target(rng: Fate, machines: u64) -> Target {
+fn target(rng: KeyedRng, machines: u64) -> Target {
     match rng.named("leader").below(2) {
         0 => Target::Leader,
         _ => Target::Member(1 + rng.named("member").below(machines) as u8),
@@ -104,7 +104,7 @@ fn target(rng: Fate, machines: u64) -> Target {
 }
 
 /// Each member has a client that sends requests throughout.
-pub(super) fn small_requests(settings: &Settings, rng: Fate) -> Vec<Op> {
+pub(super) fn small_requests(settings: &Settings, rng: KeyedRng) -> Vec<Op> {
     const PAUSE: Micros = 150 * MILLI;
     let op = |index: u64| {
         let (rng, lease) = (rng.of(index), Lease::Id(1));

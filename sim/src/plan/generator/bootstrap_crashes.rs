@@ -7,7 +7,7 @@
 //! Other faults rarely begin so early.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Target, Trigger};
 
@@ -19,7 +19,7 @@ const MAX_FAULTS: u64 = 6;
 impl PlanBuilder {
     /// Adds faults during the first second to a few runs.
     pub(super) fn bootstrap_crashes(&mut self) {
-        let rng = Fate::new(self.settings.seed, "first second");
+        let rng = KeyedRng::new(self.settings.seed, "first second");
         if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

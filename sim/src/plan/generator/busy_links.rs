@@ -4,7 +4,7 @@
 
 use super::Density;
 use super::mechanisms::SERVER;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{Lease, Op, Plan, Put, PutLease, Request, Settings};
 
@@ -20,7 +20,7 @@ const START: Micros = 4 * SECOND;
 
 impl Plan {
     pub(super) fn with_busy_links(self, density: Density) -> Self {
-        let rng = Fate::new(self.settings.seed, "busy links");
+        let rng = KeyedRng::new(self.settings.seed, "busy links");
         if density != Density::Usual || !rng.happens(SHARE_PPM) {
             return self;
         }
@@ -45,7 +45,7 @@ impl Plan {
 }
 
 /// The round trip stays within half of the election timeout, including the queue or the jitter.
-fn settings(seed: u64, rng: Fate) -> Settings {
+fn settings(seed: u64, rng: KeyedRng) -> Settings {
     let pick = |name, all: &[u64]| all[rng.named(name).below(all.len() as u64) as usize];
     let latency = pick("latency", &[1, 15, 40]) * MILLI;
     let quiet = Settings {

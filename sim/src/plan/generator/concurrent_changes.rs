@@ -8,7 +8,7 @@
 //! In a cluster of two, only one of the members may be removed.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, MemberOp, Target, Trigger};
 
@@ -22,7 +22,7 @@ const DUPLICATE_PPM: u32 = 200_000;
 impl PlanBuilder {
     /// Adds concurrent membership changes to some runs.
     pub(super) fn concurrent_changes(&mut self) {
-        let rng = Fate::new(self.settings.seed, "together");
+        let rng = KeyedRng::new(self.settings.seed, "together");
         if self.settings.spare_machines == 0 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

@@ -11,7 +11,7 @@
 use quorate_core::random::Random;
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
@@ -23,7 +23,7 @@ const DEAD_URLS_PPM: u32 = 300_000;
 impl PlanBuilder {
     /// Adds connections and their faults.
     pub(super) fn connections(&mut self) {
-        let own = Random::new(Fate::new(self.settings.seed, "connections").number());
+        let own = Random::new(KeyedRng::new(self.settings.seed, "connections").number());
         let main_random = std::mem::replace(&mut self.random, own);
         let share = self.density.if_busy(ONE_IN / 2, ONE_IN);
         if self.settings.members > 1 && self.random.below(share) == 0 {
@@ -34,7 +34,7 @@ impl PlanBuilder {
             for _ in 0..self.between(0, 4) {
                 self.disconnect();
             }
-            let rng = Fate::new(self.settings.seed, "dead addresses");
+            let rng = KeyedRng::new(self.settings.seed, "dead addresses");
             self.settings.dead_peer_urls = rng.happens(DEAD_URLS_PPM).into();
         }
         self.random = main_random;

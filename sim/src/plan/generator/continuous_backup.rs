@@ -1,6 +1,6 @@
 //! Adds continuous backup to some plans. Their crashes and snapshots then also hit the archiver.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::{FaultKind, Plan, Target, Trigger};
 
@@ -11,7 +11,7 @@ const KEY: u64 = 240;
 
 impl Plan {
     pub(super) fn with_continuous_backup(mut self) -> Self {
-        let rng = Fate::new(self.settings.seed, "continuous backup").of(KEY);
+        let rng = KeyedRng::new(self.settings.seed, "continuous backup").of(KEY);
         self.settings.continuous_backup =
             cfg!(not(target_family = "wasm")) && rng.happens(SHARE_PPM);
         self
@@ -20,7 +20,7 @@ impl Plan {
     /// Adds the archive's own faults to most of those plans, and a crash loop to those that
     /// already crash members.
     pub(super) fn with_archive_faults(mut self) -> Self {
-        let rng = Fate::new(self.settings.seed, "archive faults");
+        let rng = KeyedRng::new(self.settings.seed, "archive faults");
         self.settings.archive_faults = self.settings.continuous_backup && rng.below(4) > 0;
         let crashes = self.faults.iter().any(|fault| matches!(fault.what, FaultKind::Crash(_)));
         if self.settings.archive_faults && crashes {

@@ -1,7 +1,7 @@
 //! Kills the leader while a follower must not campaign: it is a learner, repairs its WAL, or
 //! fetches a lost backend. Members have up to three peer URLs.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{Actor, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who};
 
@@ -14,7 +14,7 @@ const KILL_LEADER: FaultKind = FaultKind::Crash(Target::Leader);
 impl Plan {
     pub(super) fn with_degraded_failover(mut self, has_connection_faults: bool) -> Self {
         let (rng, settings) =
-            (Fate::new(self.settings.seed, "degraded failover"), &mut self.settings);
+            (KeyedRng::new(self.settings.seed, "degraded failover"), &mut self.settings);
         let has_spare = settings.spare_machines > 0;
         let is_suitable = (has_connection_faults || has_spare)
             && settings.members >= 3

@@ -13,7 +13,7 @@
 //! interleaving of normal work. So the guided search uses busy plans. They last twice as long, have
 //! more requests of more kinds, and focus more often on leases and snapshots.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 
 /// One in this many seeds generates a dense plan.
 const DENSE_ONE_IN: u64 = 8;
@@ -32,7 +32,11 @@ pub enum Density {
 impl Density {
     /// Returns the density that a seed selects.
     pub fn of_seed(seed: u64) -> Self {
-        if Fate::new(seed, "density").below(DENSE_ONE_IN) == 0 { Self::Dense } else { Self::Usual }
+        if KeyedRng::new(seed, "density").below(DENSE_ONE_IN) == 0 {
+            Self::Dense
+        } else {
+            Self::Usual
+        }
     }
 
     /// Scales a feature's share of usual plans, in parts per million, to this density.

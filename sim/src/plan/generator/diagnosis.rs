@@ -3,7 +3,7 @@
 use super::Density;
 use super::bad_disks::small_requests;
 use super::mechanisms::SERVER;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{Actor, Direction, FaultKind, InFlight, LinkLatency, Plan, Settings, Target};
 
@@ -12,7 +12,7 @@ const SHARE_PPM: u32 = 50_000;
 
 impl Plan {
     pub(super) fn with_diagnosis(self, density: Density) -> Self {
-        let rng = Fate::new(self.settings.seed, "diagnosis");
+        let rng = KeyedRng::new(self.settings.seed, "diagnosis");
         if density != Density::Usual || !rng.happens(SHARE_PPM) {
             return self;
         }

@@ -7,7 +7,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{FaultKind, Files, Plan, Target, Trigger};
 
@@ -17,7 +17,7 @@ const SHARE_PPM: u32 = 60_000;
 impl PlanBuilder {
     /// Adds a lost or stale data directory to a few runs.
     pub(super) fn directories(&mut self) {
-        let rng = Fate::new(self.settings.seed, "directories");
+        let rng = KeyedRng::new(self.settings.seed, "directories");
         if self.settings.members == 1 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

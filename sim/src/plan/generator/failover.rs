@@ -3,7 +3,7 @@
 //!
 //! The choices have their own RNG key, so the rest of a seed's plan does not depend on them.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::{FaultKind, InFlight, Plan, Target, Trigger};
 
@@ -13,7 +13,7 @@ impl Plan {
             return self;
         }
         (self.settings.fast_failover, self.settings.rejecting_firewalls) = (true, true);
-        let rng = Fate::new(self.settings.seed, "fast failover");
+        let rng = KeyedRng::new(self.settings.seed, "fast failover");
         let episodes = if self.settings.require_success { 0 } else { rng.below(4) };
         for rng in (0..episodes).map(|episode| rng.of(episode)) {
             let at = rng.named("at").below(self.settings.duration / MILLI) * MILLI;
@@ -27,7 +27,7 @@ impl Plan {
     }
 
     /// Repeatedly rejects a link of one member, which is often the leader. Outages may overlap.
-    fn flap(&mut self, mut at: Micros, rng: Fate) {
+    fn flap(&mut self, mut at: Micros, rng: KeyedRng) {
         let members = self.settings.machines() as u64;
         let member = rng.named("member").below(members);
         for rng in (0..2 + rng.named("flaps").below(5)).map(|flap| rng.of(flap)) {
@@ -47,6 +47,6 @@ impl Plan {
     }
 }
 
-fn span(rng: Fate, max_millis: u64) -> Micros {
+fn span(rng: KeyedRng, max_millis: u64) -> Micros {
     (1 + rng.named("span").below(max_millis)) * MILLI
 }

@@ -5,7 +5,7 @@
 
 use super::Density;
 use super::mechanisms::SERVER;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{
     FaultKind, Moment, Op, Plan, Put, PutLease, Request, Settings, Target, Trigger, Who,
@@ -16,7 +16,7 @@ const SHARE_PPM: u32 = 10_000;
 
 impl Plan {
     pub(super) fn with_interrupted_install(self, density: Density) -> Self {
-        let rng = Fate::new(self.settings.seed, "interrupted install");
+        let rng = KeyedRng::new(self.settings.seed, "interrupted install");
         if density != Density::Usual || !rng.happens(SHARE_PPM) {
             return self;
         }

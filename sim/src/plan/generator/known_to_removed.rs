@@ -9,7 +9,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{
     Direction, FaultKind, InFlight, MemberOp, Moment, Op, Request, Target, Trigger, Who,
@@ -23,7 +23,7 @@ const REMOVE_AT: u64 = 2 * SECOND;
 impl PlanBuilder {
     /// Replaces all faults with this scenario in a few runs.
     pub(super) fn known_to_removed(&mut self, ops: &mut Vec<Op>) {
-        let rng = Fate::new(self.settings.seed, "known to the removed");
+        let rng = KeyedRng::new(self.settings.seed, "known to the removed");
         let settings = &mut self.settings;
         if settings.spare_machines == 0
             || settings.old_release_count > 0

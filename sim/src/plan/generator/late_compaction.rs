@@ -11,7 +11,7 @@
 //! The requests come from an additional client, so the rest of the plan does not change.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::{
     Actor, FaultKind, Keys, Op, Put, PutLease, Request, RevisionRef, Stream, Target, Trigger, Watch,
@@ -25,7 +25,7 @@ const STALL_TIME: Micros = 500 * MILLI;
 impl PlanBuilder {
     /// Adds the scenario to some plans.
     pub(super) fn late_compaction(&mut self, ops: &mut Vec<Op>) {
-        let rng = Fate::new(self.settings.seed, "late-news");
+        let rng = KeyedRng::new(self.settings.seed, "late-news");
         if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

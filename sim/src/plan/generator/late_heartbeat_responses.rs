@@ -10,7 +10,7 @@
 //! this.
 
 use super::{PlanBuilder, Profile};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::SECOND;
 use crate::plan::{Actor, Direction, FaultKind, InFlight, Settings, Target, Trigger};
 
@@ -22,7 +22,7 @@ const ROUND: u64 = 8;
 impl PlanBuilder {
     /// Adds as many leader stalls as fit into the run.
     pub(super) fn late_heartbeat_responses(&mut self) {
-        let rng = Fate::new(self.settings.seed, "late echoes");
+        let rng = KeyedRng::new(self.settings.seed, "late echoes");
         if self.profile != Profile::Stale || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

@@ -4,7 +4,7 @@
 //! own request. `cluster/late_responses.rs` replays such responses.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Target, Trigger};
 
@@ -14,7 +14,7 @@ const SHARE_PPM: u32 = 100_000;
 impl PlanBuilder {
     /// Enables late responses in some runs, and adds periodic crashes.
     pub(super) fn late_responses(&mut self) {
-        let rng = Fate::new(self.settings.seed, "late answers");
+        let rng = KeyedRng::new(self.settings.seed, "late answers");
         if self.settings.members < 2 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

@@ -7,7 +7,7 @@
 use quorate_core::random::Random;
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Target, Trigger};
 
@@ -18,7 +18,7 @@ const STOP_PERCENT: u64 = 15;
 
 impl PlanBuilder {
     pub(super) fn lifecycle(&mut self) {
-        let own = Random::new(Fate::new(self.settings.seed, "presence").number());
+        let own = Random::new(KeyedRng::new(self.settings.seed, "presence").number());
         let main_random = std::mem::replace(&mut self.random, own);
         self.settings.publish_attributes |= self.chance(PUBLISH_PERCENT);
         if self.chance(STOP_PERCENT) {

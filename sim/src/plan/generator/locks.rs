@@ -6,7 +6,7 @@
 
 use super::Plan;
 use crate::base::bug::Bug;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 
 /// One in this many seeds has lock clients.
 const ONE_IN: u64 = 5;
@@ -26,7 +26,7 @@ impl Plan {
 
     /// Adds lock clients if the seed selects them.
     pub(super) fn with_drawn_lock_clients(self) -> Self {
-        let is_drawn = Fate::new(self.settings.seed, "locks").named("drawn").below(ONE_IN) == 0;
+        let is_drawn = KeyedRng::new(self.settings.seed, "locks").named("drawn").below(ONE_IN) == 0;
         if is_drawn { self.with_lock_clients() } else { self }
     }
 
@@ -34,7 +34,7 @@ impl Plan {
     #[must_use]
     pub fn with_lock_clients(mut self) -> Self {
         if !self.settings.auth {
-            let rng = Fate::new(self.settings.seed, "locks");
+            let rng = KeyedRng::new(self.settings.seed, "locks");
             self.settings.lock_clients = 2 + rng.named("clients").below(4);
             self.settings.election_observers = rng.named("observers").below(4);
             self.settings.repeated_lock_requests = rng.named("again").below(2) == 1;

@@ -10,7 +10,7 @@
 //! load (`invariants/liveness/catch_up.rs`).
 
 use super::{Plan, PlanBuilder, Settings};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Target, Trigger};
 
@@ -23,7 +23,7 @@ const SIZE: u32 = 300;
 impl PlanBuilder {
     /// Returns a complete plan, if the seed selects long links.
     pub(super) fn long_links(&mut self) -> Option<Plan> {
-        let rng = Fate::new(self.settings.seed, "long links");
+        let rng = KeyedRng::new(self.settings.seed, "long links");
         if !rng.happens(SHARE_PPM) {
             return None;
         }

@@ -2,7 +2,7 @@
 //! syncs the whole file.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::SECOND;
 use crate::plan::{Actor, FaultKind, Moment, Settings, Target, Trigger, Who};
 
@@ -20,7 +20,7 @@ impl PlanBuilder {
             1 => (SINGLE_MEMBER_PPM, 2 * SECOND, 7 * SECOND + 2 * election),
             _ => (SHARE_PPM, SECOND, 3 * SECOND + 5 * election),
         };
-        if Fate::new(seed, "stalled store").happens(self.density.scale(runs)) {
+        if KeyedRng::new(seed, "stalled store").happens(self.density.scale(runs)) {
             let when = Trigger::Nth { who: Who::Leader, moment: Moment::Commits, nth: 1, after };
             self.add(when, lasts, FaultKind::Stall(Target::It, Actor::Applier));
             if members == 1 {
@@ -32,7 +32,7 @@ impl PlanBuilder {
     /// Stalls the snapshotter of the first member to receive a complete snapshot, for up to twelve
     /// election timeouts.
     pub(super) fn slow_last_chunk(&mut self) {
-        let rng = Fate::new(self.settings.seed, "slow last part");
+        let rng = KeyedRng::new(self.settings.seed, "slow last part");
         if rng.happens(self.density.scale(SHARE_PPM)) {
             let when = Trigger::Nth {
                 who: Who::Anyone,

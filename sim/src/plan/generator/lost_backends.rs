@@ -1,7 +1,7 @@
 //! Members that lose their backend, but not their WAL.
 
 use super::PlanBuilder;
-use crate::base::fate::{ALWAYS, Fate};
+use crate::base::keyed_rng::{ALWAYS, KeyedRng};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
@@ -16,7 +16,7 @@ impl PlanBuilder {
     /// Adds backend losses to a few runs. The previous release is excluded, because it cannot start
     /// without a backend.
     pub(super) fn lost_backends(&mut self) {
-        let rng = Fate::new(self.settings.seed, "lost stores");
+        let rng = KeyedRng::new(self.settings.seed, "lost stores");
         let settings = &self.settings;
         if settings.members == 1
             || settings.old_release_member > 0
@@ -57,7 +57,7 @@ impl PlanBuilder {
 
     /// Restarts a member without its backend after the leader has truncated its log, over links so
     /// slow that a snapshot takes many election timeouts.
-    fn slow_snapshot(&mut self, rng: Fate) {
+    fn slow_snapshot(&mut self, rng: KeyedRng) {
         let settings = &mut self.settings;
         (
             settings.snapshot_count,
@@ -73,7 +73,7 @@ impl PlanBuilder {
     }
 
     /// Crashes a random member, possibly the source, while a keyspace is being fetched.
-    fn crash_during_fetch(&mut self, after: Micros, rng: Fate) {
+    fn crash_during_fetch(&mut self, after: Micros, rng: KeyedRng) {
         let nth = 1 + rng.named("part").below(4) as u32;
         let when = Trigger::Nth { who: Who::Anyone, moment: Moment::StoresChunk, nth, after };
         let target = rng.named("which").below(self.settings.members) as u8 + 1;

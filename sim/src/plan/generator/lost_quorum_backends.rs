@@ -1,6 +1,6 @@
 //! Deletes the backend of a single member, or those of a quorum at once.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::{FaultKind, Plan, Target};
 
@@ -10,7 +10,7 @@ const SHARE_PPM: u32 = 40_000;
 impl Plan {
     pub(super) fn with_lost_quorum_backends(mut self) -> Self {
         let (rng, settings) =
-            (Fate::new(self.settings.seed, "quorum backends"), &mut self.settings);
+            (KeyedRng::new(self.settings.seed, "quorum backends"), &mut self.settings);
         let is_suitable = settings.spare_machines == 0
             && settings.background_requests
             && !settings.require_success;

@@ -5,7 +5,7 @@
 //! ```
 
 use super::{PlanBuilder, Profile};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
@@ -15,7 +15,7 @@ const SHARE_PPM: u32 = 300_000;
 impl PlanBuilder {
     /// Replaces all faults with such leader failures in some runs.
     pub(super) fn lost_renewals(&mut self) {
-        let rng = Fate::new(self.settings.seed, "lost renewals");
+        let rng = KeyedRng::new(self.settings.seed, "lost renewals");
         if self.profile != Profile::Leases || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

@@ -6,7 +6,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::{Delete, Keys, Op, Put, PutLease, Range, Request, RevisionRef, Txn, TxnOp};
 
@@ -23,7 +23,7 @@ const KEYS_PER_TXN: u8 = 100;
 impl PlanBuilder {
     /// Adds many keys to a few plans.
     pub(super) fn many_keys(&mut self, ops: &mut Vec<Op>) {
-        let rng = Fate::new(self.settings.seed, "many-keys");
+        let rng = KeyedRng::new(self.settings.seed, "many-keys");
         if !rng.happens(self.density.scale_harmless(SHARE_PPM)) {
             return;
         }
@@ -48,7 +48,7 @@ impl PlanBuilder {
     }
 }
 
-fn request(rng: Fate, is_first: bool) -> Request {
+fn request(rng: KeyedRng, is_first: bool) -> Request {
     let key = FIRST + rng.named("key").below(u64::from(LAST - FIRST)) as u8;
     let end = key + rng.named("end").below(u64::from(LAST - key) + 1) as u8;
     let keys = match rng.named("keys").below(4) {

@@ -10,7 +10,7 @@
 //! subtrees up to date. Watches of the whole keyspace would match even in a broken tree.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::{Keys, Op, Put, PutLease, Request, Stream, Watch};
 
@@ -25,7 +25,7 @@ const MIN_OPEN_WATCHES: usize = 20;
 impl PlanBuilder {
     /// Adds many watches to a few plans, and a client that changes their keys.
     pub(super) fn many_watches(&mut self, ops: &mut Vec<Op>) {
-        let rng = Fate::new(self.settings.seed, "many watches");
+        let rng = KeyedRng::new(self.settings.seed, "many watches");
         if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
@@ -55,12 +55,12 @@ impl PlanBuilder {
     }
 }
 
-fn put(rng: Fate) -> Put {
+fn put(rng: KeyedRng) -> Put {
     let key = FIRST + rng.named("key").below(KEYS) as u8;
     Put { key, size: Some(8), lease: PutLease::None, prev: false }
 }
 
-fn watch(rng: Fate) -> Watch {
+fn watch(rng: KeyedRng) -> Watch {
     let first = rng.named("first").below(KEYS - 1);
     let end = first + 1 + rng.named("end").below(KEYS - first);
     Watch {

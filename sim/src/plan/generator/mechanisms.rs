@@ -1,7 +1,7 @@
 //! Seeds run the server's configuration, with other sizes and timings. A few turn off what an older
 //! peer lacks, or what a user of the libraries can omit.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::{FaultKind, Limit, Plan, Setting, Settings};
 
@@ -52,7 +52,7 @@ pub(super) fn base(seed: u64) -> Settings {
 }
 
 fn is_on(seed: u64, mechanism: &str) -> bool {
-    let rng = Fate::new(seed, "mechanisms");
+    let rng = KeyedRng::new(seed, "mechanisms");
     !rng.happens(SWITCHED_PPM) || rng.named(mechanism).below(2) == 0
 }
 
@@ -114,7 +114,7 @@ impl Plan {
     pub(super) fn with_streams(mut self) -> Self {
         let is_unordered = self.has_unordered_network();
         let it = &mut self.settings;
-        let rng = Fate::new(it.seed, "streams");
+        let rng = KeyedRng::new(it.seed, "streams");
         let has_older = it.old_release_member + it.old_release_count + it.base_level_count > 0;
         // These plans test Raft's own pacing, which serves older peers.
         let is_paced_by_raft = it.bandwidth > 0 || it.latency > 100 * MILLI;
@@ -134,7 +134,7 @@ impl Plan {
     /// limits exceed any value of a plan.
     pub(super) fn with_small_responses(mut self) -> Self {
         let it = &mut self.settings;
-        if it.value_cache && Fate::new(it.seed, "small responses").below(2) == 0 {
+        if it.value_cache && KeyedRng::new(it.seed, "small responses").below(2) == 0 {
             (it.eager_response_bytes, it.inline_value_bytes) = (Limit::Random, Limit::Random);
         }
         self

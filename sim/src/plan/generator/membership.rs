@@ -10,7 +10,7 @@
 use quorate_core::random::Random;
 
 use super::{PlanBuilder, Profile};
-use crate::base::fate::{ALWAYS, Fate};
+use crate::base::keyed_rng::{ALWAYS, KeyedRng};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
 
@@ -21,7 +21,7 @@ const MAX_MACHINES: u64 = 9;
 impl PlanBuilder {
     /// Adds membership changes to some runs.
     pub(super) fn membership(&mut self) {
-        let own = Random::new(Fate::new(self.settings.seed, "membership").number());
+        let own = Random::new(KeyedRng::new(self.settings.seed, "membership").number());
         let main_random = std::mem::replace(&mut self.random, own);
         // Runs that bootstrap the cluster have no membership changes.
         let share = self.density.scale(SHARE_PPM) / (ALWAYS / 100);

@@ -4,7 +4,7 @@
 //! member stays at the base level until a learner has been added, and the decision then depends on
 //! the new members.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::{FaultKind, MemberOp, Plan, Request, Target, Txn, TxnOp};
 
@@ -13,7 +13,8 @@ const SHARE_PPM: u32 = 400_000;
 
 impl Plan {
     pub(super) fn with_mixed_levels(mut self) -> Self {
-        let (rng, settings) = (Fate::new(self.settings.seed, "mixed levels"), &mut self.settings);
+        let (rng, settings) =
+            (KeyedRng::new(self.settings.seed, "mixed levels"), &mut self.settings);
         if settings.spare_machines == 0 || !rng.happens(SHARE_PPM) {
             return self;
         }

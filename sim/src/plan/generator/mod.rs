@@ -20,7 +20,7 @@
 //! known weaknesses of real systems. Omitting whole kinds of faults finds more bugs than including
 //! a little of each.
 //!
-//! Most scenarios in the submodules use their own random stream (a `Fate`), so that adding one does
+//! Most scenarios in the submodules use their own random stream (a `KeyedRng`), so that adding one does
 //! not change the rest of a seed's plan.
 //!
 //! No plan has these scenarios:
@@ -99,7 +99,7 @@ use quorate_core::random::Random;
 #[doc(hidden)]
 pub use self::catch_up::min_window;
 use crate::base::bug::Bug;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND, TICK};
 use crate::plan::text::numbers::Numbers;
 use crate::plan::{Fault, Plan, Settings};
@@ -380,7 +380,7 @@ impl PlanBuilder {
             small_request_queues: true,
             ..self.settings
         };
-        if !figure_eight && Fate::new(seed, "default times").happens(DEFAULT_TIMING_PPM) {
+        if !figure_eight && KeyedRng::new(seed, "default times").happens(DEFAULT_TIMING_PPM) {
             (self.settings.heartbeat_interval, self.settings.election_timeout) =
                 (100 * MILLI, SECOND);
         }

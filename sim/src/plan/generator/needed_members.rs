@@ -6,7 +6,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, MemberOp, Settings, Target, Trigger};
 
@@ -18,7 +18,7 @@ impl PlanBuilder {
     pub(super) fn needed_member(&mut self) {
         let Settings { seed, members, spare_machines: reserve, election_timeout: election, .. } =
             self.settings;
-        let rng = Fate::new(seed, "needed member");
+        let rng = KeyedRng::new(seed, "needed member");
         if reserve == 0 || members != 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

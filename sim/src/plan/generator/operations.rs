@@ -4,7 +4,7 @@
 //! Each constant is the number of plans per million that have a feature.
 
 use super::{PlanBuilder, Profile, whole_ticks};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::{Plan, Settings};
 
@@ -34,7 +34,7 @@ const LATEST_FEATURES: u32 = 150_000;
 impl PlanBuilder {
     /// Enables each of these features in some plans.
     pub(super) fn operations(&mut self) {
-        let rng = Fate::new(self.settings.seed, "operations");
+        let rng = KeyedRng::new(self.settings.seed, "operations");
         if rng.named("quota").happens(self.density.scale(QUOTAS)) {
             self.settings.quota_bytes = 1000 + rng.named("bytes").below(10_000);
             self.settings.manual_alarms = true;
@@ -92,7 +92,7 @@ impl Plan {
         if !settings.background_requests {
             return self;
         }
-        let rng = Fate::new(settings.seed, "operations");
+        let rng = KeyedRng::new(settings.seed, "operations");
         (settings.common_value_prefixes, settings.mixed_read_txns) = (true, true);
         settings.nearly_full_disks = true;
         if rng.named("features").happens(LATEST_FEATURES) {

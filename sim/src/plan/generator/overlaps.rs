@@ -6,7 +6,7 @@
 //!   one actor         |----------- stalled in the middle of its work ------|
 //! ```
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{
     Actor, Delete, FaultKind, Keys, Limit, Moment, Op, Plan, Put, PutLease, Request, RevisionRef,
@@ -24,7 +24,7 @@ const KEYS: u8 = 20;
 impl Plan {
     pub(super) fn with_overlaps(mut self) -> Self {
         let settings = &self.settings;
-        let rng = Fate::new(settings.seed, "overlaps");
+        let rng = KeyedRng::new(settings.seed, "overlaps");
         let has_tiny_caches = settings.value_cache_bytes == Limit::Random;
         // Permissions or a quota would reject the large entries, and the catch-up check is
         // calibrated for small ones.
@@ -49,7 +49,7 @@ impl Plan {
     }
 }
 
-fn prolong_activities(settings: &mut Settings, rng: Fate) {
+fn prolong_activities(settings: &mut Settings, rng: KeyedRng) {
     let pick = |name, all: &[u64]| all[rng.named(name).below(all.len() as u64) as usize];
     settings.use_tiny_caches();
     settings.slow_read_every = pick("readers", &[2, 4]);
@@ -67,7 +67,7 @@ fn prolong_activities(settings: &mut Settings, rng: Fate) {
 }
 
 /// Partitions a member until it needs a snapshot. Returns when the partition ends.
-pub(super) fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
+pub(super) fn force_snapshot(plan: &mut Plan, at: Micros, rng: KeyedRng) -> Micros {
     let Settings { members, old_release_member, old_release_count, .. } = plan.settings;
     let may_lose_backend = old_release_member + old_release_count == 0
         && plan.settings.spare_machines == 0
@@ -110,9 +110,9 @@ pub(super) fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
 /// Adds a client that pauses for up to `max_pause` milliseconds between requests.
 pub(super) fn add_client(
     plan: &mut Plan,
-    rng: Fate,
+    rng: KeyedRng,
     max_pause: u64,
-    request: fn(Fate, u32) -> Request,
+    request: fn(KeyedRng, u32) -> Request,
 ) {
     let client = plan.settings.clients as u8;
     plan.settings.clients += 1;
@@ -127,7 +127,7 @@ pub(super) fn add_client(
     }
 }
 
-pub(super) fn write(rng: Fate, _: u32) -> Request {
+pub(super) fn write(rng: KeyedRng, _: u32) -> Request {
     let first = FIRST_KEY + rng.named("first").below(u64::from(KEYS - 2)) as u8;
     let end = (first + 2 + rng.named("keys").below(12) as u8).min(FIRST_KEY + KEYS);
     let prev = rng.named("prev").below(2) == 0;
@@ -145,7 +145,7 @@ pub(super) fn write(rng: Fate, _: u32) -> Request {
 }
 
 /// Watches from the compact revision, and closes the stream after every second watch.
-pub(super) fn watch(rng: Fate, index: u32) -> Request {
+pub(super) fn watch(rng: KeyedRng, index: u32) -> Request {
     if index % 3 == 2 {
         return Request::Close(Stream(0));
     }
@@ -161,6 +161,6 @@ pub(super) fn watch(rng: Fate, index: u32) -> Request {
     })
 }
 
-pub(super) fn millis(rng: Fate, name: &str, min: u64, max: u64) -> Micros {
+pub(super) fn millis(rng: KeyedRng, name: &str, min: u64, max: u64) -> Micros {
     (min + rng.named(name).below(max - min + 1)) * MILLI
 }

@@ -5,7 +5,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Target, Trigger};
 
@@ -15,7 +15,7 @@ const SHARE_PPM: u32 = 30_000;
 impl PlanBuilder {
     /// Adds crashes followed by power losses to a few runs.
     pub(super) fn power_loss_after_start(&mut self) {
-        let rng = Fate::new(self.settings.seed, "second falls");
+        let rng = KeyedRng::new(self.settings.seed, "second falls");
         if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

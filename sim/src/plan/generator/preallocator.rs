@@ -4,7 +4,7 @@
 //! preallocator is slow.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{Actor, FaultKind, Target, Trigger};
 
@@ -14,7 +14,7 @@ const SHARE_PPM: u32 = 150_000;
 impl PlanBuilder {
     /// Adds two stalls to some runs.
     pub(super) fn slow_preallocator(&mut self) {
-        let rng = Fate::new(self.settings.seed, "preallocator");
+        let rng = KeyedRng::new(self.settings.seed, "preallocator");
         if !rng.named("slow").happens(self.density.scale(SHARE_PPM)) {
             return;
         }

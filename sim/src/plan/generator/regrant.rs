@@ -13,7 +13,7 @@
 //! The requests come from additional clients, so the rest of the plan does not change.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{Actor, FaultKind, Lease, Op, Put, PutLease, Request, Target, Trigger};
 
@@ -27,11 +27,11 @@ const STALL_TIME: Micros = 600 * MILLI;
 impl PlanBuilder {
     /// Adds the scenario to some plans. No other client uses these leases.
     pub(super) fn regrant(&mut self, ops: &mut Vec<Op>) {
-        let rng = Fate::new(self.settings.seed, "regrant");
+        let rng = KeyedRng::new(self.settings.seed, "regrant");
         if rng.happens(self.density.scale_harmless(EXPIRY_PPM)) {
             self.grant_again(rng, (Lease::Id(400), 1), ops);
         }
-        let rng = Fate::new(self.settings.seed, "regrant at a checkpoint");
+        let rng = KeyedRng::new(self.settings.seed, "regrant at a checkpoint");
         if rng.happens(self.density.scale_harmless(CHECKPOINT_PPM)) {
             self.settings.lease_checkpoint_interval = SECOND;
             self.grant_again(rng, (Lease::Id(401), 5), ops);
@@ -39,7 +39,7 @@ impl PlanBuilder {
     }
 
     /// Grants a lease with this TTL, revokes it a second later, and grants it again.
-    fn grant_again(&mut self, rng: Fate, (lease, ttl): (Lease, i64), ops: &mut Vec<Op>) {
+    fn grant_again(&mut self, rng: KeyedRng, (lease, ttl): (Lease, i64), ops: &mut Vec<Op>) {
         let first = (500 + rng.named("at").below(2000)) * MILLI;
         let again = first + SECOND - 50 * MILLI;
         self.add(

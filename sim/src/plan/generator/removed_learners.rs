@@ -8,7 +8,7 @@
 //! applies one entry at a time, which opens a window between the two.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, MemberOp, Target, Trigger};
 
@@ -23,7 +23,7 @@ const MAX_MACHINES: usize = 9;
 impl PlanBuilder {
     /// Adds such learners to some runs.
     pub(super) fn removed_learners(&mut self) {
-        let rng = Fate::new(self.settings.seed, "removed learners");
+        let rng = KeyedRng::new(self.settings.seed, "removed learners");
         let first = self.settings.machines();
         let count = MAX_LEARNERS.min(MAX_MACHINES.saturating_sub(first));
         if self.settings.spare_machines == 0

@@ -6,7 +6,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Moment, Op, Request, Target, Trigger, Who};
 
@@ -19,7 +19,7 @@ const VALUE_BYTES: u32 = 900;
 impl PlanBuilder {
     /// Adds the scenario to a few runs.
     pub(super) fn removed_segments(&mut self, ops: &mut [Op]) {
-        let rng = Fate::new(self.settings.seed, "removed segments");
+        let rng = KeyedRng::new(self.settings.seed, "removed segments");
         if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

@@ -8,7 +8,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{Target, Trigger};
 
@@ -18,7 +18,7 @@ const SHARE_PPM: u32 = 30_000;
 impl PlanBuilder {
     /// Partitions one leader after another, in a few runs.
     pub(super) fn short_logs(&mut self) {
-        let rng = Fate::new(self.settings.seed, "short logs");
+        let rng = KeyedRng::new(self.settings.seed, "short logs");
         if self.settings.members < 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

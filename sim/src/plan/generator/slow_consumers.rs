@@ -1,7 +1,7 @@
 //! Settings that fill queues: slow hubs, small inboxes, and clients that pipeline lease renewals.
 //! Also corrupted snapshot chunks, and little history in memory.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::MILLI;
 use crate::plan::Settings;
 
@@ -10,7 +10,7 @@ const CORRUPT_CHUNKS_PPM: u32 = 100_000;
 
 /// Draws these settings.
 pub(super) fn draw(settings: &mut Settings) {
-    let rng = Fate::new(settings.seed, "waiting");
+    let rng = KeyedRng::new(settings.seed, "waiting");
     let pick = |name: &str, all: &[u64]| all[rng.named(name).below(all.len() as u64) as usize];
     // Picking 0 keeps the default.
     let lower = |limit: &mut u64, name: &str, all: &[u64]| match pick(name, all) {

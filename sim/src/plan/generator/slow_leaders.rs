@@ -11,7 +11,7 @@ use super::Density;
 use super::bad_disks::small_requests;
 use super::mechanisms::SERVER;
 use super::overlaps::millis;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{FaultKind, Plan, Settings, Target, Trigger};
 
@@ -22,7 +22,7 @@ const EPISODE: Micros = 7 * SECOND;
 
 impl Plan {
     pub(super) fn with_slow_leaders(self, density: Density) -> Self {
-        let rng = Fate::new(self.settings.seed, "slow leaders");
+        let rng = KeyedRng::new(self.settings.seed, "slow leaders");
         if density != Density::Usual || !rng.happens(SHARE_PPM) {
             return self;
         }

@@ -9,7 +9,7 @@
 //! is down and needs a snapshot.
 
 use super::{Plan, PlanBuilder, Settings};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{Micros, SECOND};
 use crate::plan::{FaultKind, Op, Put, PutLease, Request, Target, Trigger};
 
@@ -22,7 +22,7 @@ const PUTS: u8 = 6;
 impl PlanBuilder {
     /// Returns a complete plan, if the seed selects slow links.
     pub(super) fn slow_links(&mut self) -> Option<Plan> {
-        let rng = Fate::new(self.settings.seed, "slow links");
+        let rng = KeyedRng::new(self.settings.seed, "slow links");
         if !rng.happens(SHARE_PPM) {
             return None;
         }

@@ -3,7 +3,7 @@
 use super::Density;
 use super::mechanisms::SERVER;
 use super::overlaps::{add_client, force_snapshot, millis, watch, write};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{Plan, Request, Settings, Stream};
 
@@ -12,7 +12,7 @@ const SHARE_PPM: u32 = 50_000;
 
 impl Plan {
     pub(super) fn with_stalled_clients(self, density: Density) -> Self {
-        let rng = Fate::new(self.settings.seed, "stalled clients");
+        let rng = KeyedRng::new(self.settings.seed, "stalled clients");
         if density != Density::Usual || !rng.happens(SHARE_PPM) {
             return self;
         }
@@ -49,7 +49,7 @@ impl Plan {
 }
 
 /// Watches, and then keeps changing its pace.
-fn watch_slowly(rng: Fate, index: u32) -> Request {
+fn watch_slowly(rng: KeyedRng, index: u32) -> Request {
     match watch(rng, 0) {
         Request::Watch(mut watch) if index.is_multiple_of(8) => {
             watch.fragment = rng.named("fragment").below(3) == 0;

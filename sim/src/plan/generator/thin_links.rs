@@ -10,7 +10,7 @@
 
 use super::Density;
 use super::mechanisms::SERVER;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::{
     Direction, FaultKind, InFlight, Lease, Op, Plan, Put, PutLease, Request, Settings, Target,
@@ -22,13 +22,13 @@ const SHARE_PPM: u32 = 265_000;
 const PUTS: u8 = 4;
 const LAGGARD: Target = Target::Member(3);
 
-fn pick(rng: Fate, name: &str, all: &[u64]) -> u64 {
+fn pick(rng: KeyedRng, name: &str, all: &[u64]) -> u64 {
     all[rng.named(name).below(all.len() as u64) as usize]
 }
 
 impl Plan {
     pub(super) fn with_thin_links(self, density: Density) -> Self {
-        let rng = Fate::new(self.settings.seed, "thin links");
+        let rng = KeyedRng::new(self.settings.seed, "thin links");
         if density != Density::Usual || !rng.happens(SHARE_PPM) {
             return self;
         }
@@ -41,7 +41,7 @@ impl Plan {
         plan
     }
 
-    fn add_laggard(&mut self, rng: Fate) {
+    fn add_laggard(&mut self, rng: KeyedRng) {
         let election = self.settings.election_timeout;
         let mut at = pick(rng, "down", &[12, 25, 25]) * election;
         self.add_fault(Trigger::At(0), at, FaultKind::Crash(LAGGARD));
@@ -72,7 +72,7 @@ impl Plan {
     }
 
     /// Clients 0 and 1 hold leases. Two more write, at the same two members.
-    fn add_bulk_and_leases(&mut self, rng: Fate) {
+    fn add_bulk_and_leases(&mut self, rng: KeyedRng) {
         let Settings { members, election_timeout: election, snapshot_chunk_bytes, .. } =
             self.settings;
         let mut add = |client: u8, think: Micros, request| {
@@ -96,7 +96,7 @@ impl Plan {
     }
 }
 
-fn settings(seed: u64, rng: Fate) -> Settings {
+fn settings(seed: u64, rng: KeyedRng) -> Settings {
     let is_distant = rng.named("distant").below(100) == 0;
     let election =
         if is_distant { 10_000 } else { pick(rng, "election", &[200, 200, 400, 1000]) } * MILLI;

@@ -14,7 +14,7 @@
 use quorate_core::random::Random;
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::{
     Access, Aspect, Compare, Delete, FaultKind, Keys, Lease, Name, Op, Operand, Put, PutLease,
@@ -52,7 +52,7 @@ struct Administrator {
 impl PlanBuilder {
     /// Adds users to some plans.
     pub(super) fn users(&mut self, ops: &mut Vec<Op>) {
-        let rng = Fate::new(self.settings.seed, "users");
+        let rng = KeyedRng::new(self.settings.seed, "users");
         if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
@@ -97,7 +97,7 @@ impl PlanBuilder {
 
 /// Makes clients attach keys to shared leases, renew and revoke those leases, and list their keys
 /// (LE-15).
-fn share_leases(ops: &mut Vec<Op>, rng: Fate) {
+fn share_leases(ops: &mut Vec<Op>, rng: KeyedRng) {
     let mut numbers = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1..;
     let mut all = Vec::with_capacity(2 * ops.len());
     for op in ops.drain(..) {
@@ -126,7 +126,7 @@ fn share_leases(ops: &mut Vec<Op>, rng: Fate) {
 
 /// Inserts authentications, and requests that some users are not permitted. Returns the number of
 /// added operations.
-fn more_requests(ops: &mut Vec<Op>, first: u32, rng: Fate) -> u32 {
+fn more_requests(ops: &mut Vec<Op>, first: u32, rng: KeyedRng) -> u32 {
     let mut number = first;
     let mut all = Vec::with_capacity(2 * ops.len());
     for op in ops.drain(..) {
@@ -148,7 +148,7 @@ fn more_requests(ops: &mut Vec<Op>, first: u32, rng: Fate) -> u32 {
 
 /// Generates an indirect access that may be forbidden: a watch of many keys, or a write inside a
 /// possibly nested transaction.
-fn indirect_access(rng: Fate) -> Request {
+fn indirect_access(rng: KeyedRng) -> Request {
     let key = rng.named("key").below(KEYS) as u8;
     if rng.named("watch").below(4) == 0 {
         return Request::Watch(Watch {
@@ -225,7 +225,7 @@ impl Administrator {
     }
 
     /// Occasionally adds changes that are usually rejected or have no effect.
-    fn add_invalid_changes(&mut self, rng: Fate) {
+    fn add_invalid_changes(&mut self, rng: KeyedRng) {
         let (root, user, role) = (Name::Root, Name::Number(0), Name::Number(0));
         let enable_auth = Change::Check(true);
         let changes = match rng.below(20) {

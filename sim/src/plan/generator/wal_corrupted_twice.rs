@@ -8,7 +8,7 @@
 //! leader may learn which entries it lacks.
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{Direction, FaultKind, Files, InFlight, Target, Trigger};
 
@@ -18,7 +18,7 @@ const SHARE_PPM: u32 = 60_000;
 impl PlanBuilder {
     /// Adds such a member to a few runs.
     pub(super) fn wal_corrupted_twice(&mut self) {
-        let rng = Fate::new(self.settings.seed, "damaged twice");
+        let rng = KeyedRng::new(self.settings.seed, "damaged twice");
         if self.settings.members < 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

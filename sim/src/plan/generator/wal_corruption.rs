@@ -6,7 +6,7 @@
 //! ```
 
 use super::PlanBuilder;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::{FaultKind, Files, Moment, Target, Trigger, Who};
 
@@ -17,7 +17,7 @@ const MAX_CORRUPTIONS: u64 = 5;
 impl PlanBuilder {
     /// Adds such faults to a few runs.
     pub(super) fn wal_corruption(&mut self) {
-        let rng = Fate::new(self.settings.seed, "damaged logs");
+        let rng = KeyedRng::new(self.settings.seed, "damaged logs");
         if self.settings.members < 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }

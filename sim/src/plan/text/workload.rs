@@ -1,6 +1,6 @@
 //! `workload N`, which stands for N `op` lines. What it generates is part of format 3.
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Span};
 use crate::plan::Settings;
 
@@ -9,7 +9,7 @@ const KEYS: u64 = 5;
 
 /// Returns the lines of `count` operations, spread over all clients and the plan's duration.
 pub fn lines(count: u64, settings: &Settings) -> Vec<String> {
-    let (clients, rng) = (settings.clients, Fate::new(settings.seed, "workload"));
+    let (clients, rng) = (settings.clients, KeyedRng::new(settings.seed, "workload"));
     // A client's pauses add up to at most the duration, and to three quarters of it on average.
     let max_pause = settings.duration / (count.div_ceil(clients) + 1);
     let line = |index: u64| {

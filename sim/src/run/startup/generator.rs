@@ -4,7 +4,7 @@ use quorate_core::random::Random;
 
 use super::plan::{Action, Interruption, MACHINES, StartupPlan, Step};
 use super::validation::Outline;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 
 const STEPS: usize = 20;
 
@@ -12,13 +12,13 @@ impl StartupPlan {
     /// The plan of a seed.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        let mut random = Random::new(Fate::new(seed, "startup plan").number());
+        let mut random = Random::new(KeyedRng::new(seed, "startup plan").number());
         let members = if random.below(3) == 0 { 3 } else { 1 };
         // Each seed omits half of the actions, so that the others meet more often.
         let mut actions =
             vec![Action::Add, Action::Add, Action::Add, Action::Copy, Action::OldDisk];
         actions.extend(Action::ALL.iter().filter(|it| !it.is_extension() && random.below(2) == 0));
-        let steps = if Fate::new(seed, "overlapping steps").below(5) == 0 {
+        let steps = if KeyedRng::new(seed, "overlapping steps").below(5) == 0 {
             overlapping_steps(&mut random, members, actions)
         } else {
             (0..STEPS).map(|_| Step::draw(&mut random, &actions)).collect()

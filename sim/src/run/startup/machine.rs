@@ -12,8 +12,8 @@ use quorate_core::wal::{FileOp, Identity, Layout};
 
 use super::member::Member;
 use super::plan::Interruption;
-use crate::base::fate::Fate;
 use crate::base::ids::id;
+use crate::base::keyed_rng::KeyedRng;
 use crate::env::data_directory::{DataDirectory, DirectoryReader};
 
 pub(super) const LAYOUT: Layout = Layout { segment_size: 8192, planted: None };
@@ -62,7 +62,7 @@ pub(super) struct Machine {
     /// The entries that it keeps for lagging followers.
     pub kept_tail: u64,
     /// Changes with each start.
-    rng: Fate,
+    rng: KeyedRng,
 }
 
 /// The entry for a machine in a member list.
@@ -120,7 +120,7 @@ impl Machine {
             added_as: None,
             got_former_id: false,
             kept_tail: 4,
-            rng: Fate::new(seed, "machine").of(index as u64),
+            rng: KeyedRng::new(seed, "machine").of(index as u64),
         }
     }
 

@@ -14,8 +14,8 @@ use quorate_raft::{
 
 use super::Run;
 use super::text::take;
-use crate::base::fate::Fate;
 use crate::base::ids::{id, index_of};
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::panics;
 use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
@@ -96,7 +96,7 @@ impl LeaderCrash {
         Run { seed, ..run }
     }
 
-    fn follower(&self, member: usize, log_length: u64, rng: Fate) -> Raft {
+    fn follower(&self, member: usize, log_length: u64, rng: KeyedRng) -> Raft {
         let mut config = Config::new(id(member), rng.named("timer").of(member as u64).number());
         config.heartbeat_interval = Ticks(self.heartbeat_interval / TICK);
         config.election_timeout = Ticks(self.election_timeout / TICK);
@@ -118,7 +118,7 @@ enum Input {
 
 struct Trial<'a> {
     setup: &'a LeaderCrash,
-    rng: Fate,
+    rng: KeyedRng,
     /// The old leader has the index after theirs.
     followers: Vec<Raft>,
     log_lengths: Vec<u64>,
@@ -133,7 +133,7 @@ struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     fn new(setup: &'a LeaderCrash, seed: u64) -> Self {
-        let rng = Fate::new(seed, "leader crash");
+        let rng = KeyedRng::new(seed, "leader crash");
         let length = |rank| if setup.unequal_logs { rank } else { 1 };
         let mut log_lengths: Vec<u64> = (1..setup.members as u64).map(length).collect();
         // Shuffle them, because fast failover takes turns in order of ID.
@@ -250,7 +250,7 @@ impl<'a> Trial<'a> {
         id(self.followers.len())
     }
 
-    fn latency(&self, rng: Fate) -> Micros {
+    fn latency(&self, rng: KeyedRng) -> Micros {
         self.setup.latency + rng.below(self.setup.jitter + 1)
     }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::discriminant;
 
-use crate::base::fate::fold;
+use crate::base::keyed_rng::fold;
 use crate::plan::text::numbers::Numbers;
 use crate::plan::{FaultKind, Plan, Trigger};
 

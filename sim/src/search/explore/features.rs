@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::base::bug::Bug;
 use crate::base::counters::Counter;
-use crate::base::fate::fold;
+use crate::base::keyed_rng::fold;
 use crate::plan::Plan;
 use crate::run::Outcome;
 use crate::run::{Engine, simulate};

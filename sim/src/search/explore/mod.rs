@@ -27,7 +27,7 @@ use std::{fs, io};
 use quorate_core::random::Random;
 
 use crate::base::bug::{Bug, bug_variable};
-use crate::base::fate::fold;
+use crate::base::keyed_rng::fold;
 use crate::base::violation::Violation;
 use crate::plan::Plan;
 use crate::plan::generator::{Density, Generator};

@@ -6,7 +6,7 @@
 //!   |    from here on                                                                 |
 //!   +---------------- again, until a round has changed nothing -----------------------+
 //! ```
-//! This works because random decisions are independent of each other (`base/fate.rs`). Removing one
+//! This works because random decisions are independent of each other (`base/keyed_rng.rs`). Removing one
 //! fault or operation does not change the decisions about the others, so the failure usually
 //! remains. When an operation is removed, the later ones of its client keep their times.
 //!
@@ -27,7 +27,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use crate::base::bug::Bug;
-use crate::base::fate::fold;
+use crate::base::keyed_rng::fold;
 use crate::base::time::{Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::Plan;

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 
 /// Adds deletes around the first put of most branches.
-pub fn add_deletes(txn: &mut TxnRequest, rng: Fate) {
+pub fn add_deletes(txn: &mut TxnRequest, rng: KeyedRng) {
     for (list, nth) in [(&mut txn.success, 0), (&mut txn.failure, 1)] {
         let rng = rng.of(nth);
         let first_put = list.iter().enumerate().find_map(|(at, it)| match &it.request {

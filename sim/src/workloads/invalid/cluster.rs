@@ -7,13 +7,13 @@ use quorate_core::api::wire::member_change::Change;
 use quorate_core::router::Request;
 
 use super::InvalidRequest;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::plan::Settings;
 
 const UNKNOWN_MEMBER: u64 = 99;
 
 /// Picks an invalid membership change or downgrade.
-pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
+pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     let (change, error) = match rng.named("cluster").below(8) {
         0 => {
             return downgrade(
@@ -42,7 +42,7 @@ fn downgrade(version: &str, action: i32, error: &'static str) -> InvalidRequest 
     (Request::Downgrade(DowngradeRequest { action, version: version.to_owned() }), error)
 }
 
-fn unknown_member_change(rng: Fate) -> (Option<Change>, &'static str) {
+fn unknown_member_change(rng: KeyedRng) -> (Option<Change>, &'static str) {
     match rng.named("nobody").below(5) {
         0 => (Some(Change::Remove(0)), "etcdserver: member not found"),
         1 => (Some(Change::Add(Member::default())), "etcdserver: given member URLs are invalid"),
@@ -56,7 +56,7 @@ fn unknown_member_change(rng: Fate) -> (Option<Change>, &'static str) {
 }
 
 /// Picks a change that is invalid as long as the cluster has its initial members.
-fn initial_member_change(rng: Fate, members: u64) -> (Option<Change>, &'static str) {
+fn initial_member_change(rng: KeyedRng, members: u64) -> (Option<Change>, &'static str) {
     let (change, error) = match rng.named("founders").below(6) {
         0 => (Change::Add(member(1, "sim://nowhere")), "etcdserver: member ID already exist"),
         1 => (

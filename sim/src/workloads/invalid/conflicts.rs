@@ -6,7 +6,7 @@
 use quorate_core::api::etcdserverpb::{RequestOp, TxnRequest};
 
 use super::txns::{delete, last_end, nested_op, put};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 
 /// The keys for puts and range bounds. The last one is only used as a range end.
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -15,7 +15,7 @@ const PUT_KEYS: usize = KEYS.len() - 1;
 
 /// Generates one put and some deletes, in random order. If `strict`, they avoid the exceptions of
 /// TX-17.
-pub fn draw(rng: Fate, strict: bool) -> Vec<RequestOp> {
+pub fn draw(rng: KeyedRng, strict: bool) -> Vec<RequestOp> {
     let rng = rng.named("conflict");
     let key = rng.named("key").below(PUT_KEYS as u64) as usize;
     let count = 1 + rng.named("how many").below(6);
@@ -35,7 +35,7 @@ pub fn draw(rng: Fate, strict: bool) -> Vec<RequestOp> {
 
 /// Generates a delete of one key, a possibly empty range, or an open-ended range. Also returns
 /// whether it covers `key`.
-fn draw_delete(rng: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
+fn draw_delete(rng: KeyedRng, key: usize, strict: bool) -> (RequestOp, bool) {
     let first = rng.named("first").below(PUT_KEYS as u64) as usize;
     let (range_end, covers) = match rng.named("kind").below(8) {
         0 => (last_end(strict), first <= key),
@@ -50,7 +50,7 @@ fn draw_delete(rng: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
 }
 
 /// Occasionally wraps the operation in either branch of a nested transaction.
-fn maybe_nested(rng: Fate, operation: RequestOp) -> RequestOp {
+fn maybe_nested(rng: KeyedRng, operation: RequestOp) -> RequestOp {
     let list = vec![operation.clone()];
     match rng.named("inside").below(12) {
         0 => nested_op(TxnRequest { success: list, ..TxnRequest::default() }),

@@ -8,7 +8,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::router::Request;
 
 use super::InvalidRequest;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::spec::{MAX_REQUEST_BYTES, MAX_TTL};
 use crate::plan::Settings;
 
@@ -18,7 +18,7 @@ pub const MISSING_KEY: &str = "nowhere";
 pub const NO_LEASE: i64 = 0x6e6f_6e65;
 
 /// Picks an invalid KV or lease request.
-pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
+pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     match rng.named("keys").below(3) {
         0 => read(rng),
         1 => put(rng, settings),
@@ -26,7 +26,7 @@ pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
     }
 }
 
-fn read(rng: Fate) -> InvalidRequest {
+fn read(rng: KeyedRng) -> InvalidRequest {
     let all = RangeRequest { key: "a".into(), range_end: vec![0].into(), ..Default::default() };
     let (range, error) = match rng.named("read").below(7) {
         0 => (RangeRequest::default(), "etcdserver: key is not provided"),
@@ -69,7 +69,7 @@ fn read(rng: Fate) -> InvalidRequest {
 }
 
 /// Picks any order except ascending by key. A target without a direction is ascending (KV-14).
-fn custom_order(rng: Fate) -> (SortOrder, SortTarget) {
+fn custom_order(rng: KeyedRng) -> (SortOrder, SortTarget) {
     use SortTarget::{Create, Key, Mod, Value, Version};
     let target = [Key, Version, Create, Mod, Value][rng.named("target").below(5) as usize];
     let orders = [SortOrder::None, SortOrder::Ascend, SortOrder::Descend];
@@ -77,7 +77,7 @@ fn custom_order(rng: Fate) -> (SortOrder, SortTarget) {
     (if target == Key { SortOrder::Descend } else { order }, target)
 }
 
-fn put(rng: Fate, settings: &Settings) -> InvalidRequest {
+fn put(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     let put = PutRequest { key: MISSING_KEY.into(), ..PutRequest::default() };
     let (put, error) = match rng.named("put").below(7) {
         0 => (PutRequest::default(), "etcdserver: key is not provided"),
@@ -98,7 +98,7 @@ fn put(rng: Fate, settings: &Settings) -> InvalidRequest {
     (Request::Put(put), error)
 }
 
-fn change(rng: Fate) -> InvalidRequest {
+fn change(rng: KeyedRng) -> InvalidRequest {
     let compact =
         |revision| Request::Compact(CompactionRequest { revision, ..CompactionRequest::default() });
     match rng.named("change").below(4) {

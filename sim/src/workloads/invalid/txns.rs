@@ -8,12 +8,12 @@ use quorate_core::router::Request;
 
 use super::keys::{MISSING_KEY, NO_LEASE};
 use super::{InvalidRequest, conflicts};
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
 use crate::plan::Settings;
 
 /// Picks an invalid transaction, sometimes nested in another one.
-pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
+pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     // Where TX-17 applies, the conflicts must avoid its exceptions.
     let strict = settings.feature_levels;
     let (mut txn, error) = if rng.named("txn").below(2) == 0 {
@@ -33,7 +33,7 @@ pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
 }
 
 /// Picks operations of which two modify the same key.
-fn duplicate_key_ops(rng: Fate, strict: bool) -> Vec<RequestOp> {
+fn duplicate_key_ops(rng: KeyedRng, strict: bool) -> Vec<RequestOp> {
     let end = last_end(strict);
     let in_success = |list| nested_op(txn_with(list));
     let in_failure = |failure| nested_op(TxnRequest { failure, ..TxnRequest::default() });
@@ -56,7 +56,7 @@ pub const fn last_end(strict: bool) -> &'static str {
     if strict { "j" } else { "\0" }
 }
 
-fn malformed(rng: Fate) -> (TxnRequest, &'static str) {
+fn malformed(rng: KeyedRng) -> (TxnRequest, &'static str) {
     let compares =
         |keys: &[&'static str]| keys.iter().map(|key| compare(key)).collect::<Vec<Compare>>();
     let one = |operation| txn_with(vec![RequestOp { request: Some(operation) }]);

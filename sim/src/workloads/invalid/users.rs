@@ -11,14 +11,14 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::router::Request;
 
 use super::InvalidRequest;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::plan::Settings;
 
 /// A user and role name that is never created.
 const UNKNOWN_NAME: &str = "nobody";
 
 /// Picks an invalid auth request.
-pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
+pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     let user = UNKNOWN_NAME.to_owned();
     let (change, error) = match rng.named("users").below(10) {
         0 => return (Request::User(user), "etcdserver: user name not found"),
@@ -39,7 +39,7 @@ pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
     (Request::Auth(AuthCommand { change: Some(change) }), error)
 }
 
-fn user_change(rng: Fate) -> (Change, &'static str) {
+fn user_change(rng: KeyedRng) -> (Change, &'static str) {
     let (name, role) = (UNKNOWN_NAME.to_owned(), "root".to_owned());
     match rng.named("user").below(6) {
         0 => (Change::UserAdd(AuthUserAddRequest::default()), "etcdserver: user name is empty"),
@@ -66,7 +66,7 @@ fn user_change(rng: Fate) -> (Change, &'static str) {
     }
 }
 
-fn role_change(rng: Fate) -> (Change, &'static str) {
+fn role_change(rng: KeyedRng) -> (Change, &'static str) {
     let (name, role) = (UNKNOWN_NAME.to_owned(), UNKNOWN_NAME.to_owned());
     let grant = |key: &'static str, range_end: &'static str| {
         let (key, range_end) = (key.into(), range_end.into());

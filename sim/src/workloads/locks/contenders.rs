@@ -22,7 +22,7 @@ use quorate_core::router::Request;
 
 use super::{LockCaller, LockCalls, LockOutcome};
 use crate::base::counters::Counter;
-use crate::base::fate::Fate;
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::cluster::Cluster;
 use crate::cluster::event::Event;
@@ -104,12 +104,12 @@ impl LockClients {
     pub fn start(&mut self, cluster: &mut Cluster) {
         for client in 0..cluster.plan.settings.lock_clients as usize {
             self.list.push(LockClient::default());
-            let first = self.lock_fate(cluster, client, "first").below(SECOND);
+            let first = self.lock_rng(cluster, client, "first").below(SECOND);
             cluster.schedule_after(first, Event::LockClient { client });
         }
     }
 
-    fn lock_fate(&self, cluster: &Cluster, client: usize, label: &str) -> Fate {
+    fn lock_rng(&self, cluster: &Cluster, client: usize, label: &str) -> KeyedRng {
         let state = &self.list[client];
         let writes = state.held.as_ref().map_or(0, |held| held.writes);
         let rng = cluster.keyed_rng("lock clients").named(label).of(client as u64);
@@ -123,7 +123,7 @@ impl LockClients {
         client: usize,
         call: u64,
     ) -> (usize, Micros) {
-        let rng = self.lock_fate(cluster, client, "call");
+        let rng = self.lock_rng(cluster, client, "call");
         let member = rng.named("member").below(cluster.plan.settings.members) as usize;
         let timeout = match self.list[client].stage {
             Stage::Lock => 100 * MILLI + rng.named("patience").below(3 * SECOND),
@@ -142,7 +142,7 @@ impl LockClients {
     /// Returns whether the client repeats its lock request and then quickly abandons it.
     fn locks_again(&self, cluster: &Cluster, client: usize) -> bool {
         cluster.plan.settings.repeated_lock_requests
-            && self.lock_fate(cluster, client, "locks again").happens(300_000)
+            && self.lock_rng(cluster, client, "locks again").happens(300_000)
     }
 
     fn lease_id(&self, client: usize) -> i64 {
@@ -167,7 +167,7 @@ impl LockClients {
         if !responded {
             state.sessions += 1;
         }
-        let think = self.lock_fate(cluster, client, "think");
+        let think = self.lock_rng(cluster, client, "think");
         let mut pause = think.below(200 * MILLI);
         match (self.list[client].stage, outcome) {
             (Stage::Grant, LockOutcome::Plain(_)) if responded => {
@@ -223,7 +223,7 @@ impl LockClients {
     }
 
     fn next_round(&mut self, cluster: &mut Cluster, client: usize) {
-        let pause = self.lock_fate(cluster, client, "rest").below(100 * MILLI);
+        let pause = self.lock_rng(cluster, client, "rest").below(100 * MILLI);
         let state = &mut self.list[client];
         (state.stage, state.held, state.attempts) = (Stage::Grant, None, 0);
         state.round += 1;
@@ -249,7 +249,7 @@ impl LockCalls {
     }
 
     fn grant_for_lock(&mut self, cluster: &mut Cluster, client: usize) {
-        let ttl = 1 + self.clients.lock_fate(cluster, client, "ttl").below(2).cast_signed();
+        let ttl = 1 + self.clients.lock_rng(cluster, client, "ttl").below(2).cast_signed();
         let grant = LeaseGrantRequest { id: self.clients.lease_id(client), ttl };
         self.begin_plain(
             cluster,
@@ -283,7 +283,7 @@ impl LockCalls {
     /// Writes a key that the lock protects, or proclaims a new value to observers.
     fn write_under_lock(&mut self, cluster: &mut Cluster, client: usize) {
         if is_observed(cluster)
-            && self.clients.lock_fate(cluster, client, "proclaim").happens(400_000)
+            && self.clients.lock_rng(cluster, client, "proclaim").happens(400_000)
         {
             return self.proclaim(cluster, client);
         }
@@ -327,7 +327,7 @@ impl LockCalls {
     }
 
     fn release_lock(&mut self, cluster: &mut Cluster, client: usize) {
-        let choice = self.clients.lock_fate(cluster, client, "leave").below(10);
+        let choice = self.clients.lock_rng(cluster, client, "leave").below(10);
         // From here on it does not rely on the lock any more.
         let held = self.clients.list[client].held.take();
         match held {
@@ -363,7 +363,7 @@ fn is_observed(cluster: &Cluster) -> bool {
 }
 
 /// Returns the holder's next delay. One time in four, it exceeds most lease TTLs.
-fn holder_pause(cluster: &mut Cluster, think: Fate, pause: Micros) -> Micros {
+fn holder_pause(cluster: &mut Cluster, think: KeyedRng, pause: Micros) -> Micros {
     if !think.named("pause").happens(250_000) {
         return pause;
     }

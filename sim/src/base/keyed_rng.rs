@@ -7,7 +7,7 @@
 //! ```
 //! With a shared generator, each decision would depend on how many came before it. Removing one
 //! fault from a plan would then affect every later message, which would break shrinking and stored
-//! plans. So each caller builds a key for its decision: `Fate::new(seed,
+//! plans. So each caller builds a key for its decision: `KeyedRng::new(seed,
 //! "link").of(from).of(to).happens(rate)`.
 //!
 //! The result depends only on the seed and the key, and is the same on every platform.
@@ -15,12 +15,12 @@
 /// A keyed, stateless random number generator: a hash of a seed and a key. [`Self::of`] appends a
 /// number to the key, and [`Self::named`] a string, so rewording one changes the run of every seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fate(u64);
+pub struct KeyedRng(u64);
 
 /// A probability of 1, in millionths.
 pub const ALWAYS: u32 = 1_000_000;
 
-impl Fate {
+impl KeyedRng {
     /// Starts a key with the seed and the decision's area, such as `"link"`.
     #[must_use]
     pub fn new(seed: u64, area: &str) -> Self {
@@ -92,19 +92,19 @@ mod tests {
 
     #[test]
     fn the_seed_and_key_determine_the_value() {
-        let rng = Fate::new(1, "link").of(2).of(3);
-        assert_eq!(rng, Fate::new(1, "link").of(2).of(3));
-        assert_ne!(rng, Fate::new(1, "link").of(3).of(2));
-        assert_ne!(rng, Fate::new(1, "disk").of(2).of(3));
-        assert_ne!(rng, Fate::new(2, "link").of(2).of(3));
+        let rng = KeyedRng::new(1, "link").of(2).of(3);
+        assert_eq!(rng, KeyedRng::new(1, "link").of(2).of(3));
+        assert_ne!(rng, KeyedRng::new(1, "link").of(3).of(2));
+        assert_ne!(rng, KeyedRng::new(1, "disk").of(2).of(3));
+        assert_ne!(rng, KeyedRng::new(2, "link").of(2).of(3));
         assert_eq!(mix(0), 0xe220_a839_7b1d_cdaf, "splitmix64 of 0 is a published value");
     }
 
     #[test]
     fn events_happen_at_the_given_rate() {
-        let hits = (0..10_000).filter(|n| Fate::new(7, "t").of(*n).happens(300_000)).count();
+        let hits = (0..10_000).filter(|n| KeyedRng::new(7, "t").of(*n).happens(300_000)).count();
         assert!((2_850..3_150).contains(&hits), "{hits} of 10,000 at 30 %");
-        assert!(!Fate::new(7, "t").happens(0));
-        assert!(Fate::new(7, "t").happens(ALWAYS));
+        assert!(!KeyedRng::new(7, "t").happens(0));
+        assert!(KeyedRng::new(7, "t").happens(ALWAYS));
     }
 }

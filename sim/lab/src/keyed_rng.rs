@@ -5,9 +5,9 @@
 use std::ops::RangeInclusive;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Fate(u64);
+pub struct KeyedRng(u64);
 
-impl Fate {
+impl KeyedRng {
     pub fn new(seed: u64) -> Self {
         Self(0).of(seed)
     }
