@@ -5,42 +5,47 @@
 //! base is complete. An overflow needs that many unacknowledged bytes and a spool that cannot take
 //! them, and an abandoned base the stall, snapshot or quota that it names.
 //! `archiving.rs` limits how long a gap lasts after its cause.
+//!
+//! For each process, the checker records what it must archive (`backlog.rs`) and when it was
+//! disturbed. The archiver logs a decision in the poll that makes it, so the cause of a decision
+//! must have existed since the previous poll.
+
+mod backlog;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use quorate_core::archive::coordinator::{Event, Job, Slot, Task};
 use quorate_core::archive::{Config, Lane, Notice, Request};
 use quorate_core::store::Store;
 
+use self::backlog::{AppliedEntry, Backlog, Generation};
 use super::archiving::{ENTRY_OVERHEAD, POLL_INTERVAL, needs_history_removed};
 use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::archiver::{self, ArchiveEvent};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, archive_faults};
-use crate::env::bucket::{TIMEOUT, generation_of, last_index};
+use crate::env::bucket::TIMEOUT;
 
 /// The time to retry a failed upload.
 const RETRY: Micros = TIMEOUT / 5;
 
+/// The result of a rule. An error says what the member did, and follows its name in the violation.
+type RuleResult = Result<(), String>;
+
 #[derive(Debug, Default)]
-pub struct ArchiveGaps(BTreeMap<usize, Process>);
+pub struct ArchiveGaps {
+    /// The latest process of each member.
+    processes: BTreeMap<usize, Process>,
+}
 
 #[derive(Debug, Default)]
 struct Process {
-    entries: BTreeMap<u64, Applied>,
-    /// The generations that were not abandoned, oldest first.
-    generations: Vec<Generation>,
-    /// The applied index and the revision of the store.
-    position: (u64, i64),
-    /// Notices are delivered by the next poll, so their causes lie after this one.
-    polled: Micros,
-    /// When each possible cause last existed.
-    segments_disturbed: Micros,
-    bases_disturbed: Micros,
-    spool_disturbed: Option<Micros>,
-    installed: Option<Micros>,
-    near_quota: Option<Micros>,
+    backlog: Backlog,
+    causes: Causes,
+    position: Position,
+    last_poll: Micros,
     /// Whether the last base was abandoned, so that the next one may wait.
     may_back_off: bool,
     /// What earlier processes left in the spool.
@@ -50,126 +55,111 @@ struct Process {
     bytes_before_discard: usize,
 }
 
-#[derive(Debug)]
-struct Applied {
-    at: Micros,
+/// How far a store has applied the Raft log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Position {
+    index: u64,
     revision: i64,
-    creates_revision: bool,
-    bytes: usize,
 }
 
+/// The last time at which each possible cause of a gap exists. A fault may end in the future.
 #[derive(Debug, Default)]
-struct Generation {
-    id: String,
-    started: Micros,
-    /// When it started, or a part of its base was last acknowledged.
-    progress: Micros,
-    /// The revision of its base, and the last one that it must hold, once that is known.
-    revisions: (i64, Option<i64>),
-    /// The index of its base, once that is complete.
-    base: Option<u64>,
-    /// The last acknowledged index, now and at the previous poll.
-    acknowledged: u64,
-    released: u64,
+struct Causes {
+    segments_disturbed: Micros,
+    bases_disturbed: Micros,
+    spool_disturbed: Option<Micros>,
+    snapshot_installed: Option<Micros>,
+    near_quota: Option<Micros>,
+}
+
+fn existed_since(cause: Option<Micros>, start: Micros) -> bool {
+    cause.is_some_and(|last| last >= start)
+}
+
+impl Position {
+    fn of(store: &Store) -> Self {
+        Self { index: store.applied().index.0, revision: store.revision() }
+    }
+}
+
+/// Returns the store of a member that runs and archives.
+fn archived_store(cluster: &Cluster, member: usize) -> Option<&Store> {
+    if archiver::is_enabled(cluster) { cluster.hosts[member].store() } else { None }
 }
 
 impl Checker for ArchiveGaps {
     fn on_store_change(&mut self, cluster: &Cluster, member: usize) -> Check {
-        if archiver::is_enabled(cluster)
-            && let Some((process, store)) =
-                self.0.get_mut(&member).zip(cluster.hosts[member].store())
-            && process.position != position(store)
-        {
-            (process.position, process.installed) = (position(store), Some(cluster.now));
+        let Some(store) = archived_store(cluster, member) else { return Ok(()) };
+        let Some(process) = self.processes.get_mut(&member) else { return Ok(()) };
+        // Each applied entry has already updated the position, so only a snapshot can change it.
+        if process.position != Position::of(store) {
+            process.position = Position::of(store);
+            process.causes.snapshot_installed = Some(cluster.now);
         }
         Ok(())
     }
 
     fn on_archive(&mut self, cluster: &Cluster, member: usize, event: ArchiveEvent) -> Check {
-        let store = cluster.hosts[member].store().filter(|_| archiver::is_enabled(cluster));
-        let Some(store) = store else { return Ok(()) };
-        let config = archiver::config(cluster, member);
-        let process = self.0.entry(member).or_default();
-        if archive_faults::disk(cluster, member).spare == 0 {
-            process.spool_disturbed = process.spool_disturbed.max(Some(cluster.now));
+        let Some(store) = archived_store(cluster, member) else { return Ok(()) };
+        let process = self.processes.entry(member).or_default();
+        match process.on_event(cluster, member, store, event) {
+            Ok(()) => Ok(()),
+            Err(what) => Violation::of(Invariant::Backups, format!("{} {what}", Name(member))),
         }
-        let result = process.observe(cluster, &config, store, event);
-        if matches!(event, ArchiveEvent::Created) {
-            let files = cluster.hosts[member].data.backup_spool.values();
-            process.inherited_bytes = files.map(|file| file.len()).sum();
-        }
-        result.or_else(|what| Violation::of(Invariant::Backups, format!("{} {what}", Name(member))))
     }
 }
 
-fn position(store: &Store) -> (u64, i64) {
-    (store.applied().index.0, store.revision())
-}
-
 impl Process {
-    fn observe(
+    fn new(cluster: &Cluster, member: usize, store: &Store) -> Self {
+        let spool = &cluster.hosts[member].data.backup_spool;
+        Self {
+            position: Position::of(store),
+            last_poll: cluster.now,
+            inherited_bytes: spool.values().map(|file| file.len()).sum(),
+            ..Self::default()
+        }
+    }
+
+    fn on_event(
         &mut self,
         cluster: &Cluster,
-        config: &Config,
+        member: usize,
         store: &Store,
         event: ArchiveEvent,
-    ) -> Result<(), String> {
+    ) -> RuleResult {
         let now = cluster.now;
-        if needs_history_removed(config, store) {
-            self.near_quota = Some(now);
-        }
-        if now > self.polled + POLL_INTERVAL {
-            self.segments_disturbed = self.segments_disturbed.max(now);
-            self.bases_disturbed = self.bases_disturbed.max(now);
-        }
+        let config = archiver::config(cluster, member);
+        self.sample_causes(cluster, member, &config, store);
         match event {
-            ArchiveEvent::Created => {
-                *self = Self { position: position(store), polled: now, ..Self::default() };
-            }
+            ArchiveEvent::Created => *self = Self::new(cluster, member, store),
             ArchiveEvent::Applied(entry) => {
-                let (revision, bytes) = (store.revision(), entry.command.len() + ENTRY_OVERHEAD);
-                let creates_revision = revision > self.position.1;
-                let applied = Applied { at: now, revision, creates_revision, bytes };
-                self.entries.insert(entry.index.0, applied);
-                self.position = position(store);
+                let applied = AppliedEntry {
+                    at: now,
+                    revision: store.revision(),
+                    creates_revision: store.revision() > self.position.revision,
+                    bytes: entry.command.len() + ENTRY_OVERHEAD,
+                };
+                self.backlog.add_entry(entry.index.0, applied);
+                self.position = Position::of(store);
             }
             ArchiveEvent::Disturbed(Slot::Archiver(Lane::Log), until) => {
-                self.segments_disturbed = self.segments_disturbed.max(until);
+                self.causes.segments_disturbed = self.causes.segments_disturbed.max(until);
             }
             ArchiveEvent::Disturbed(Slot::Archiver(Lane::Base), until) => {
-                self.bases_disturbed = until;
+                self.causes.bases_disturbed = until;
             }
             ArchiveEvent::Disturbed(Slot::Job(Job::Spool), until) => {
-                self.segments_disturbed = self.segments_disturbed.max(until);
-                self.spool_disturbed = Some(until + POLL_INTERVAL);
+                self.causes.segments_disturbed = self.causes.segments_disturbed.max(until);
+                self.causes.spool_disturbed = Some(until + POLL_INTERVAL);
             }
             ArchiveEvent::Acknowledged(Task::Request(Request::Put(upload), _)) => {
-                self.acknowledge(cluster, &upload.name());
+                self.backlog.acknowledge(&upload.name(), now);
             }
-            ArchiveEvent::Logged(Event::Notice(notice)) => {
-                self.check_notice(notice, config, now)?;
-            }
+            ArchiveEvent::Logged(Event::Notice(notice)) => self.on_notice(notice, &config, now)?,
             ArchiveEvent::Logged(Event::Discarded(id, revision)) => {
-                let faults = &cluster.destination.faults;
-                if self.spool_disturbed < Some(self.polled)
-                    && !faults.corrupted_spools.contains(&id.to_string())
-                {
-                    return Err("discards its spool, although its disk is healthy".to_owned());
-                }
-                self.bytes_before_discard =
-                    self.bytes_before_discard.max(self.unacknowledged_bytes());
-                let discarded = self.generations.iter_mut().filter(|it| it.id == id.to_string());
-                discarded.for_each(|generation| generation.revisions.1 = Some(revision));
+                self.on_spool_discarded(cluster, &id.to_string(), revision)?;
             }
-            ArchiveEvent::Polled => {
-                (self.polled, self.bytes_before_discard) = (now, 0);
-                self.generations.iter_mut().for_each(|it| it.released = it.acknowledged);
-                self.check_revisions(config)?;
-                let may_wait = self.may_back_off || self.near_quota == Some(now);
-                if self.generations.is_empty() && self.position.0 > 0 && !may_wait {
-                    return Err("begins no generation, although its buffer is empty".to_owned());
-                }
-            }
+            ArchiveEvent::Polled => self.on_poll(&config, now)?,
             ArchiveEvent::Disturbed(..)
             | ArchiveEvent::Logged(_)
             | ArchiveEvent::Acknowledged(_)
@@ -180,143 +170,164 @@ impl Process {
         Ok(())
     }
 
-    fn acknowledge(&mut self, cluster: &Cluster, name: &str) {
-        let found = self.generations.iter_mut().find(|it| generation_of(name) == it.id);
-        let Some((generation, index)) = found.zip(last_index(name)) else { return };
-        generation.acknowledged = generation.acknowledged.max(index);
-        if name.ends_with(".last") {
-            generation.base = Some(index);
-        } else if name.ends_with(".part") {
-            generation.progress = cluster.now;
+    /// Records the causes that have no event of their own.
+    fn sample_causes(&mut self, cluster: &Cluster, member: usize, config: &Config, store: &Store) {
+        let now = cluster.now;
+        let causes = &mut self.causes;
+        let is_disk_full = archive_faults::disk(cluster, member).spare == 0;
+        if is_disk_full && !existed_since(causes.spool_disturbed, now) {
+            causes.spool_disturbed = Some(now);
+        }
+        if needs_history_removed(config, store) {
+            causes.near_quota = Some(now);
+        }
+        // A late poll, as in a paused process, delays every upload.
+        if now > self.last_poll + POLL_INTERVAL {
+            causes.segments_disturbed = causes.segments_disturbed.max(now);
+            causes.bases_disturbed = causes.bases_disturbed.max(now);
         }
     }
 
-    fn check_notice(&mut self, notice: Notice, config: &Config, now: Micros) -> Result<(), String> {
+    fn on_notice(&mut self, notice: Notice, config: &Config, now: Micros) -> RuleResult {
         match notice {
-            Notice::Started(id, revision) => self.generations.push(Generation {
-                id: id.to_string(),
-                started: self.polled,
-                progress: self.polled,
-                revisions: (revision, None),
-                ..Generation::default()
-            }),
+            Notice::Started(id, revision) => {
+                self.backlog.start_generation(id.to_string(), revision, self.last_poll);
+            }
             Notice::Completed(_) => {
                 self.may_back_off = false;
-                self.close(self.generations.len() - 1, self.position.1);
+                self.backlog.close_all_but_newest(self.position.revision);
             }
             Notice::Overflowed(revision) => {
-                self.close(self.generations.len(), revision);
-                let bytes = self.unacknowledged_bytes().max(self.bytes_before_discard);
-                let limit = config.buffer_bytes;
-                if bytes <= limit {
-                    return Err(format!(
-                        "stops archiving after revision {revision} with {bytes} unacknowledged \
-                         bytes; expected more than its buffer of {limit}"
-                    ));
-                }
-                if self.could_spool(bytes, config) {
-                    return Err(format!(
-                        "stops archiving after revision {revision}, although its spool has space"
-                    ));
+                self.backlog.close_all(revision);
+                self.check_overflow(revision, config)?;
+            }
+            Notice::Stalled(id) => {
+                let generation = self.abandon_base();
+                self.check_stall(&generation, now).map_err(|reason| abandoned(id, &reason))?;
+            }
+            Notice::NearQuota(id) => {
+                self.abandon_base();
+                if !existed_since(self.causes.near_quota, self.last_poll) {
+                    return Err(abandoned(id, "it pins no compacted history near the quota"));
                 }
             }
-            Notice::Stalled(id) | Notice::NearQuota(id) | Notice::Replaced(id) => {
-                self.may_back_off = true;
-                let base = self.generations.pop().expect("a generation has started");
-                if let Some(what) = self.missing_cause(notice, &base, now) {
-                    return Err(format!("abandons the base of generation {id}, although {what}"));
+            Notice::Replaced(id) => {
+                let generation = self.abandon_base();
+                if !existed_since(self.causes.snapshot_installed, generation.started) {
+                    return Err(abandoned(id, "no snapshot has replaced its store"));
                 }
             }
-            Notice::Lost(id) => self.generations.retain(|it| it.id != id.to_string()),
+            Notice::Lost(id) => self.backlog.remove_generation(&id.to_string()),
             Notice::Removed(_) | Notice::RecordIgnored => {}
+        }
+        Ok(())
+    }
+
+    fn abandon_base(&mut self) -> Generation {
+        self.may_back_off = true;
+        self.backlog.remove_newest_generation()
+    }
+
+    /// A base has stalled only if a disturbed upload made no progress for the whole timeout.
+    fn check_stall(&self, generation: &Generation, now: Micros) -> RuleResult {
+        // An acknowledgment of this poll can follow the decision.
+        let last_progress = if generation.last_progress == now {
+            generation.started
+        } else {
+            generation.last_progress
+        };
+        if now < last_progress + TIMEOUT {
+            return Err(format!("it made progress {} ago", Span(now - last_progress)));
+        }
+        if self.causes.bases_disturbed < last_progress {
+            return Err("none of its uploads was slow or failed".to_owned());
+        }
+        Ok(())
+    }
+
+    /// The buffer overflows only if it is full, and the spool cannot take its entries.
+    fn check_overflow(&self, revision: i64, config: &Config) -> RuleResult {
+        let bytes = self.backlog.unacknowledged_bytes().max(self.bytes_before_discard);
+        let limit = config.buffer_bytes;
+        if bytes <= limit {
+            return Err(format!(
+                "stops archiving after revision {revision} with {bytes} unacknowledged bytes; \
+                 expected more than its buffer of {limit}"
+            ));
+        }
+        if self.could_spool(bytes, config) {
+            return Err(format!(
+                "stops archiving after revision {revision}, although its spool has space"
+            ));
         }
         Ok(())
     }
 
     /// Whether the spool worked, and the entries arrived slowly enough to be moved there.
     fn could_spool(&self, bytes: usize, config: &Config) -> bool {
-        let recent = self.entries.values().rev().take_while(|entry| entry.at >= self.polled);
-        let burst: usize = recent.map(|entry| entry.bytes).sum();
-        let largest = self.entries.values().map(|entry| entry.bytes).max().unwrap_or(0);
+        let is_healthy = !existed_since(self.causes.spool_disturbed, self.last_poll);
+        let has_space = (bytes + self.inherited_bytes) as u64 <= config.spool_bytes / 2;
+
         // The segments that a generation is uploading and filling stay in memory.
-        let resident = self.generations.len() * (2 * config.object_bytes + largest);
-        let memory = resident.max(config.buffer_bytes / 2) + self.generations.len() * burst;
-        self.spool_disturbed < Some(self.polled)
-            && (bytes + self.inherited_bytes) as u64 <= config.spool_bytes / 2
-            && memory <= config.buffer_bytes
+        let generations = self.backlog.generation_count();
+        let resident = generations * (2 * config.object_bytes + self.backlog.largest_entry());
+        let spool_threshold = config.buffer_bytes / 2;
+        let burst = generations * self.backlog.bytes_applied_since(self.last_poll);
+        let peak_memory = resident.max(spool_threshold) + burst;
+
+        is_healthy && has_space && peak_memory <= config.buffer_bytes
     }
 
-    fn missing_cause(&self, notice: Notice, base: &Generation, now: Micros) -> Option<String> {
-        // An acknowledgment of this poll can follow the decision.
-        let progress = if base.progress == now { base.started } else { base.progress };
-        match notice {
-            Notice::Stalled(_) if now < progress + TIMEOUT => {
-                Some(format!("it made progress {} ago", Span(now - progress)))
-            }
-            Notice::Stalled(_) if self.bases_disturbed < progress => {
-                Some("none of its uploads was slow or failed".to_owned())
-            }
-            Notice::NearQuota(_) if self.near_quota < Some(self.polled) => {
-                Some("it pins no compacted history near the quota".to_owned())
-            }
-            Notice::Replaced(_) if self.installed < Some(base.started) => {
-                Some("no snapshot has replaced its store".to_owned())
-            }
-            _ => None,
+    /// A member discards its spool only if its disk failed or corrupted it.
+    fn on_spool_discarded(&mut self, cluster: &Cluster, id: &str, revision: i64) -> RuleResult {
+        let is_corrupted = cluster.destination.faults.corrupted_spools.iter().any(|it| it == id);
+        if !is_corrupted && !existed_since(self.causes.spool_disturbed, self.last_poll) {
+            return Err("discards its spool, although its disk is healthy".to_owned());
         }
-    }
-
-    /// Lets the first `count` generations end with `revision`.
-    fn close(&mut self, count: usize, revision: i64) {
-        for generation in &mut self.generations[..count] {
-            generation.revisions.1.get_or_insert(revision);
-        }
-    }
-
-    fn unacknowledged_bytes(&self) -> usize {
-        let of = |generation: &Generation| -> usize {
-            let (first, last) = generation.revisions;
-            let entries = self.entries.range(generation.released + 1..).map(|(_, entry)| entry);
-            let entries =
-                entries.filter(|it| (first..=last.unwrap_or(i64::MAX)).contains(&it.revision));
-            entries.map(|entry| entry.bytes).sum()
-        };
-        self.generations.iter().map(of).sum()
-    }
-
-    /// Once segments have had the time to arrive, finds a revision that no generation has.
-    fn check_revisions(&mut self, config: &Config) -> Result<(), String> {
-        if self.polled <= self.segments_disturbed + RETRY {
-            return Ok(());
-        }
-        let holds = |it: &Generation, index| {
-            it.base.is_some_and(|base| (base..=it.acknowledged).contains(&index))
-        };
-        let mut finished = 0;
-        for (number, generation) in self.generations.iter().enumerate() {
-            let (Some(_), (_, last)) = (generation.base, generation.revisions) else { continue };
-            let missing = (generation.acknowledged + 1..)
-                .map_while(|index| Some((index, self.entries.get(&index)?)))
-                .take_while(|(_, entry)| last.is_none_or(|last| entry.revision <= last))
-                .filter(|(_, entry)| entry.creates_revision)
-                .find(|(index, _)| !self.generations.iter().any(|it| holds(it, *index)));
-            match missing {
-                Some((_, entry))
-                    if self.polled > entry.at + config.max_lag.as_micros() as Micros =>
-                {
-                    return Err(format!(
-                        "leaves a gap at revision {}, {} after applying it; expected generation {} \
-                         to continue, because no buffer overflowed and no later base was complete",
-                        entry.revision,
-                        Span(self.polled - entry.at),
-                        generation.id
-                    ));
-                }
-                None if last.is_some() && number == finished => finished += 1,
-                Some(_) | None => {}
-            }
-        }
-        self.generations.drain(..finished);
+        let bytes = self.backlog.unacknowledged_bytes();
+        self.bytes_before_discard = self.bytes_before_discard.max(bytes);
+        self.backlog.truncate_generation(id, revision);
         Ok(())
     }
+
+    fn on_poll(&mut self, config: &Config, now: Micros) -> RuleResult {
+        self.last_poll = now;
+        self.bytes_before_discard = 0;
+        self.backlog.release_acknowledged();
+
+        let segments_had_time = now > self.causes.segments_disturbed + RETRY;
+        if segments_had_time {
+            self.check_no_gap(config, now)?;
+            self.backlog.remove_finished_generations();
+        }
+
+        let may_wait = self.may_back_off || existed_since(self.causes.near_quota, now);
+        if self.backlog.generation_count() == 0 && self.position.index > 0 && !may_wait {
+            return Err("begins no generation, although its buffer is empty".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Every revision that a generation must hold is archived within the maximum lag.
+    fn check_no_gap(&self, config: &Config, now: Micros) -> RuleResult {
+        let max_lag = config.max_lag.as_micros() as Micros;
+        for generation in self.backlog.restorable_generations() {
+            if let Some(entry) = self.backlog.first_missing_entry(generation)
+                && now > entry.at + max_lag
+            {
+                return Err(format!(
+                    "leaves a gap at revision {}, {} after applying it; expected generation {} \
+                     to continue, because no buffer overflowed and no later base was complete",
+                    entry.revision,
+                    Span(now - entry.at),
+                    generation.id
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn abandoned(id: impl Display, reason: &str) -> String {
+    format!("abandons the base of generation {id}, although {reason}")
 }

@@ -1,56 +1,93 @@
 //! Replaces the numbers of a history with the names that a plan, a trace and a page use.
 //!
-//! A history numbers each session of a client, and each attempt of a watch.
+//! A history numbers each session of a client, and each attempt of a watch:
+//!
+//! ```text
+//!   client 200001   a session of client 2                  c2
+//!   client 800002   the same, if client 8 takes locks      lock client 1
+//!   watch 70001     an attempt of the plan's operation 7   watch #7
+//! ```
 
 use quorate_timeline::numbers;
 
-use crate::plan::{Plan, Request};
+use crate::plan::{Plan, Request, Settings};
 use crate::workloads::client_count_of;
 use crate::workloads::clients::driver::SESSIONS_PER_CLIENT;
 use crate::workloads::clients::watcher::WATCHES_PER_OP;
 
-/// Turns `client 200001` into `c2` or `lock client 0`, and `watch 70001` into `watch #7`.
+/// After these words, as in `lock client 4`, a number does not come from a history.
+const OTHER_NUMBERINGS: [&str; 2] = ["lock ", "unknown "];
+
+/// Replaces each session and watch number in `text` with its name in the plan.
 pub fn with_names(text: &str, plan: &Plan) -> String {
-    let first_lock_client = client_count_of(&plan.settings) as u64;
-    let lock_clients = first_lock_client..first_lock_client + plan.settings.lock_clients;
-    let text = rename(text, "client ", |session| match session / SESSIONS_PER_CLIENT {
-        client if lock_clients.contains(&client) => {
-            format!("lock client {}", client - first_lock_client)
-        }
-        client => format!("c{client}"),
-    });
-    rename(&text, "watch ", |watch| match watch / WATCHES_PER_OP {
-        0 => format!("watch {watch}"),
-        op => format!("watch #{op}"),
-    })
+    let text = replace_numbers(text, "client ", |session| client_name(session, &plan.settings));
+    replace_numbers(&text, "watch ", watch_name)
 }
 
 /// Returns the plan's line for each watch that a text with those names mentions.
 pub fn watches(text: &str, plan: &Plan) -> Vec<String> {
-    let named = Vec::from_iter(numbers(text, "watch #"));
-    let watches = plan.ops.iter().filter(|op| matches!(op.request, Request::Watch(_)));
-    let watches = watches.filter(|op| named.contains(&op.number.into()));
-    watches.map(|op| format!("#{} of c{}: {}", op.number, op.client, op.request)).collect()
-}
-
-fn rename(text: &str, prefix: &str, name: impl Fn(u64) -> String) -> String {
-    let mut parts = text.split(prefix);
-    let mut renamed = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let rest = part.trim_start_matches(|it: char| it.is_ascii_digit());
-        let digits = &part[..part.len() - rest.len()];
-        // These are not the numbers of a history.
-        let is_named = renamed.ends_with("lock ") || renamed.ends_with("unknown ");
-        match digits.parse().ok().filter(|_| !is_named).map(&name) {
-            // In a table, the columns stay aligned.
-            Some(name) if rest.starts_with("  ") || rest.starts_with(" |") => {
-                renamed += &format!("{name:0$}{rest}", prefix.len() + digits.len());
-            }
-            Some(name) => renamed.extend([&name, rest]),
-            None => renamed.extend([prefix, part]),
+    let mentioned: Vec<u64> = numbers(text, "watch #").collect();
+    let mut lines = Vec::new();
+    for op in &plan.ops {
+        if matches!(op.request, Request::Watch(_)) && mentioned.contains(&op.number.into()) {
+            lines.push(format!("#{} of c{}: {}", op.number, op.client, op.request));
         }
     }
-    renamed
+    lines
+}
+
+fn client_name(session: u64, settings: &Settings) -> String {
+    let client = session / SESSIONS_PER_CLIENT;
+    let first_lock_client = client_count_of(settings) as u64;
+    let lock_clients = first_lock_client..first_lock_client + settings.lock_clients;
+    if lock_clients.contains(&client) {
+        format!("lock client {}", client - first_lock_client)
+    } else {
+        format!("c{client}")
+    }
+}
+
+fn watch_name(watch: u64) -> String {
+    let op = watch / WATCHES_PER_OP;
+    // Operations are numbered from 1, so a smaller number belongs to none of them.
+    if op == 0 { format!("watch {watch}") } else { format!("watch #{op}") }
+}
+
+/// Replaces each `label` that a number follows, and that number, with the number's name.
+fn replace_numbers(text: &str, label: &str, name_of: impl Fn(u64) -> String) -> String {
+    let mut output = String::new();
+    let mut unread = text;
+    while let Some((before, after_label)) = unread.split_once(label) {
+        let (digits, after) = split_digits(after_label);
+        output.push_str(before);
+        unread = after;
+
+        let original = format!("{label}{digits}");
+        let is_other_numbering = OTHER_NUMBERINGS.iter().any(|word| before.ends_with(word));
+        let name = match digits.parse() {
+            Ok(number) if !is_other_numbering => name_of(number),
+            Ok(_) | Err(_) => original.clone(),
+        };
+        if ends_table_cell(after) {
+            // Padding keeps the columns aligned.
+            output.push_str(&format!("{name:width$}", width = original.len()));
+        } else {
+            output.push_str(&name);
+        }
+    }
+    output.push_str(unread);
+    output
+}
+
+/// Splits a text after its leading digits.
+fn split_digits(text: &str) -> (&str, &str) {
+    let count = text.bytes().take_while(u8::is_ascii_digit).count();
+    text.split_at(count)
+}
+
+/// Whether a text starts with the padding or the border of a table's cell.
+fn ends_table_cell(text: &str) -> bool {
+    text.starts_with("  ") || text.starts_with(" |")
 }
 
 #[cfg(test)]
