@@ -16,8 +16,8 @@ END
 fi
 
 run=(cargo llvm-cov run --no-report -p quorate-sim)
-# An empty range only builds the simulator.
-"${run[@]}" -- coverage --seeds 0..0
+# Build the simulator once, before the workers start.
+"${run[@]}" -- --help >/dev/null
 cargo llvm-cov clean --profraw-only
 
 workers=$(getconf _NPROCESSORS_ONLN) status=0

@@ -77,7 +77,7 @@ enum Command {
     /// Print the combined hash of a range of seeds for each engine, to compare builds.
     Hash {
         /// Range of seeds, such as 1..100 (the end is exclusive).
-        #[arg(long, value_parser = seeds, default_value = "1..50")]
+        #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..50")]
         seeds: Range<u64>,
         /// Use only this simulation engine: raw or madsim (default: both).
         #[arg(long)]
@@ -155,10 +155,4 @@ fn progress(length: u64, label: &'static str) -> ProgressBar {
         bar.set_style(style);
     }
     bar
-}
-
-fn seeds(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or("expected a range such as 1..1000")?;
-    let number = |text: &str| text.parse::<u64>().map_err(|error| format!("\"{text}\": {error}"));
-    Ok(number(from)?..number(to)?)
 }

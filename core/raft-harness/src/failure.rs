@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
 
-use crate::seeds::SEEDS_VARIABLE;
+use quorate_seeds::SEEDS_VARIABLE;
 
 /// The component that failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -20,8 +20,6 @@ mod failure;
 mod faults;
 mod machine;
 mod recovery;
-#[doc(hidden)]
-pub mod seeds;
 mod server;
 mod world;
 
@@ -29,11 +27,11 @@ use std::fmt::Debug;
 use std::ops::Range;
 
 use quorate_raft::{Random, StateMachine};
+use quorate_seeds::selected_seeds;
 
 use crate::cluster::Cluster;
 pub use crate::failure::{Culprit, Failure};
 use crate::machine::Model;
-use crate::seeds::selected_seeds;
 use crate::world::World;
 
 #[cfg(doctest)]

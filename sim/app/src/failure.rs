@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{env, fmt, fs, io, thread};
 
-use quorate_raft_harness::seeds::SEEDS_VARIABLE;
+use quorate_seeds::SEEDS_VARIABLE;
 
 /// Which side of a test has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -15,7 +15,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use quorate_raft_harness::seeds::selected_seeds;
+use quorate_seeds::selected_seeds;
 use quorate_sim::base::violation::Invariant;
 use quorate_sim::report::page::Recorder;
 use quorate_sim::run::world::session::{Session, catch, watchdog};

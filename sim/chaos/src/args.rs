@@ -1,15 +1,16 @@
 //! The command line.
 
 use std::ffi::{OsStr, OsString};
-use std::ops::RangeInclusive;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Parser, value_parser};
+use quorate_seeds::parse_seeds;
 
 /// The distance between the members' ports, as in `make run`.
 pub const PORT_STEP: u16 = 10;
-const DEFAULT_SEEDS: RangeInclusive<u64> = 1..=10;
+const DEFAULT_SEEDS: Range<u64> = 1..11;
 const DEFAULT_FAULT_SECONDS: u32 = 20;
 /// The default time that a program has after the faults.
 const RECOVERY_SECONDS: u32 = 60;
@@ -27,7 +28,7 @@ const RERUNS: u32 = 5;
 pub struct Args {
     /// A seed, or a range that excludes its end [default: 1..11]
     #[arg(long, alias = "seed", value_parser = parse_seeds)]
-    seeds: Option<RangeInclusive<u64>>,
+    seeds: Option<Range<u64>>,
     /// Faults last this long, from the program's start or the end of --warm-up [default: 20; without a program, never]
     #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
     fault_seconds: Option<u32>,
@@ -61,7 +62,7 @@ pub struct Args {
 }
 
 impl Args {
-    pub fn seeds(&self) -> RangeInclusive<u64> {
+    pub fn seeds(&self) -> Range<u64> {
         self.seeds.clone().unwrap_or(DEFAULT_SEEDS)
     }
 
@@ -122,14 +123,4 @@ fn quoted(word: &OsStr) -> String {
 
 fn parse_seconds(text: &str) -> Result<u32, &'static str> {
     text.strip_suffix('s').unwrap_or(text).parse().map_err(|_| "expected whole seconds, such as 30")
-}
-
-fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
-    let number = |text: &str| text.trim().parse::<u64>().ok();
-    let bounds = match text.split_once("..") {
-        Some((start, end)) => number(start).zip(number(end).and_then(|end| end.checked_sub(1))),
-        None => number(text).map(|seed| (seed, seed)),
-    };
-    let seeds = bounds.map(|(first, last)| first..=last).filter(|seeds| !seeds.is_empty());
-    seeds.ok_or("expected a seed such as 7, or a range such as 1..11, which excludes its end")
 }

@@ -120,7 +120,7 @@ async fn test_seed(args: &Args, seed: u64, run: u32) -> io::Result<bool> {
 
 /// Serves one cluster, until it fails or a signal arrives.
 async fn serve(args: &Args) -> io::Result<bool> {
-    let seed = *args.seeds().start();
+    let seed = args.seeds().start;
     let mut cluster = start_cluster(args, seed)?;
     cluster.begin_program(args.fault_time(), args.warm_up());
     say!("export ETCD_ENDPOINTS={0} ETCDCTL_ENDPOINTS={0}", cluster.urls().join(","));

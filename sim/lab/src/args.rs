@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Parser;
+use quorate_seeds::parse_seeds;
 
 use crate::kits::Kit;
 use crate::plan::Keep;
@@ -69,17 +70,6 @@ fn parse_stage(text: &str) -> Result<Stage, &'static str> {
         .into_iter()
         .find(|stage| text.parse() == Ok(stage.number()))
         .ok_or("the stages are 1 to 6")
-}
-
-fn parse_seeds(text: &str) -> Result<Range<u64>, &'static str> {
-    let number = |text: &str| {
-        text.parse::<u64>().map_err(|_| "expected a number, or a range such as 1..101")
-    };
-    let seeds = match text.split_once("..") {
-        Some((first, end)) => number(first)?..number(end)?,
-        None => number(text)?..number(text)?.saturating_add(1),
-    };
-    if seeds.is_empty() { Err("that range has no seed; its end is excluded") } else { Ok(seeds) }
 }
 
 impl Args {

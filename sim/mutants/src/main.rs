@@ -44,7 +44,7 @@ struct Options {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Simulator seeds to run against each mutant, such as 1..1000.
-    #[arg(long, value_parser = seeds, default_value = "1..1000")]
+    #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..1000")]
     seeds: Range<u64>,
     /// Mutate only files whose path contains this text.
     #[arg(long, default_value = "")]
@@ -55,14 +55,6 @@ struct Options {
     /// Directory in which to build the mutated source.
     #[arg(long, default_value = "target/mutants")]
     folder: PathBuf,
-}
-
-fn seeds(text: &str) -> Result<Range<u64>, String> {
-    let parts = text.split_once("..").map(|(first, end)| (first.parse(), end.parse()));
-    match parts {
-        Some((Ok(first), Ok(end))) if first < end => Ok(first..end),
-        _ => Err("expected a half-open range of seeds, such as 1..1000".to_owned()),
-    }
 }
 
 /// A fatal error, with its message.

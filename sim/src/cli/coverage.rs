@@ -14,7 +14,7 @@ use quorate_sim::run::Engine;
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::search::sweep::Sweep;
 
-use crate::{CliError, CliResult, progress, seeds};
+use crate::{CliError, CliResult, progress};
 
 /// One in this many seeds is also replayed, to cover the code that formats events.
 const REPLAY_EVERY: u64 = 100;
@@ -22,7 +22,7 @@ const REPLAY_EVERY: u64 = 100;
 #[derive(Args)]
 pub struct CoverageArgs {
     /// Range of seeds, such as 1..1000 (the end is exclusive).
-    #[arg(long, value_parser = seeds, default_value = "1..10001")]
+    #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..10001")]
     seeds: Range<u64>,
     /// Index of this process among --workers, starting at 0.
     #[arg(long, hide = true, default_value_t = 0)]
@@ -38,7 +38,7 @@ pub fn coverage(args: &CoverageArgs) -> CliResult {
     }
     let Range { start, end } = args.seeds;
     let bar = match args.worker {
-        0 => progress(end.saturating_sub(start), "seeds"),
+        0 => progress(end - start, "seeds"),
         _ => ProgressBar::hidden(),
     };
     let mut passed = true;

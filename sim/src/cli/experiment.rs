@@ -9,7 +9,7 @@ use quorate_sim::report::experiment::{problems, table, write};
 use quorate_sim::search::experiment::Experiment;
 
 use super::source::{IgnoreArg, read_text, show_ignored};
-use crate::{CliError, CliResult, file_error, progress, seeds, show};
+use crate::{CliError, CliResult, file_error, progress, show};
 
 #[derive(Args)]
 pub struct ExperimentArgs {
@@ -19,7 +19,7 @@ pub struct ExperimentArgs {
     #[arg(long)]
     out: Option<PathBuf>,
     /// Use these seeds instead of the file's, such as 1..11 (the end is exclusive).
-    #[arg(long, value_parser = seeds)]
+    #[arg(long, value_parser = quorate_seeds::parse_seeds)]
     seeds: Option<Range<u64>>,
     #[command(flatten)]
     ignore: IgnoreArg,

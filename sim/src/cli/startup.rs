@@ -38,7 +38,7 @@ struct Plans {
     #[arg(long)]
     plan: Option<PathBuf>,
     /// Run the startup plans of a range of seeds, such as 1..1000 (the end is exclusive).
-    #[arg(long, value_parser = crate::seeds)]
+    #[arg(long, value_parser = quorate_seeds::parse_seeds)]
     seeds: Option<Range<u64>>,
 }
 

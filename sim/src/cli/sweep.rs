@@ -17,12 +17,12 @@ use super::counters::is_terminal;
 use super::plan_sweep::PlanSweep;
 use super::shrink::shrink_failure;
 use super::source::{GeneratorArg, IgnoreArg, show_ignored};
-use crate::{CliResult, check_build, progress, seeds, show};
+use crate::{CliResult, check_build, progress, show};
 
 #[derive(Args)]
 pub struct SweepArgs {
     /// Range of seeds, such as 1..1000 (the end is exclusive).
-    #[arg(long, value_parser = seeds, default_value = "1..1001")]
+    #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..1001")]
     seeds: Range<u64>,
     /// Run this plan file with each seed, and save the failing plans in target/sweep.
     #[arg(long, conflicts_with = "GeneratorArg")]

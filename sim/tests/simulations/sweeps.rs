@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_raft_harness::seeds::selected_seeds;
+use quorate_seeds::selected_seeds;
 use quorate_sim::base::counters::Counter;
 use quorate_sim::report::summary::assert_all_held;
 use quorate_sim::run::Engine;

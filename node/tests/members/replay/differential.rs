@@ -19,10 +19,10 @@ const THREADS: usize = 4;
 #[test]
 fn the_conversion_matches_what_etcd_recovers() {
     let range = env::var("REPLAY_SEEDS").unwrap_or_else(|_| "0..8".to_owned());
-    let (first, end) = range.split_once("..").expect("REPLAY_SEEDS is a range such as 0..200");
+    let range = quorate_seeds::parse_seeds(&range).expect("REPLAY_SEEDS is a range such as 0..200");
     let all = |_| programs("the_conversion_matches_what_etcd_recovers");
     for program in env::var("REPLAY_ETCD").map_or_else(all, |program| vec![program]) {
-        let seeds = Mutex::new(first.parse::<u64>().unwrap()..end.parse().unwrap());
+        let seeds = Mutex::new(range.clone());
         let (count, blocked) = (seeds.lock().clone().count(), Mutex::new(BTreeMap::new()));
         let work = || {
             for seed in std::iter::from_fn(|| seeds.lock().next()) {

@@ -77,7 +77,8 @@ fn bad_input_is_explained() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = format!("--base-port {} true", taken.local_addr().unwrap().port());
     for (flags, error) in [
-        ("--seeds 3..3 true", "expected a seed such as 7"),
+        ("--seeds 3..3 true", "no seeds: a range excludes its end"),
+        ("--seeds x true", "expected a seed such as 7"),
         ("--timeout 1m true", "expected whole seconds"),
         ("--base-port 65535", "1..=65515"),
         ("/no/such/program", "cannot run \"/no/such/program\""),

@@ -62,7 +62,7 @@ fn bad_arguments() {
         ("-- ./missing", "cannot run ./missing"),
         ("--dir missing -- true", "missing is not a directory"),
         ("--stage 7 -- true", "the stages are 1 to 6"),
-        ("--seeds 5..5 -- true", "that range has no seed"),
+        ("--seeds 5..5 -- true", "no seeds: a range excludes its end"),
         ("--stage 1 --keep n3 -- true", "its one seed"),
         ("--stage 1 --seed 1 --keep n3,f99 -- true", "no such fault"),
         ("--stage 1 --seed 1 --keep x -- true", "from the replay command"),

@@ -74,10 +74,7 @@ impl<'a> Grid<'a> {
     fn read(&mut self, source: Source<'a>, file: &[Source<'_>]) -> Result<(), String> {
         match first_word(source.1) {
             ("seeds", range) => {
-                let bounds = range.split_once("..");
-                let seeds =
-                    bounds.and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
-                let seeds = seeds.ok_or("expected a range such as 1..101")?;
+                let seeds = quorate_seeds::parse_seeds(range).map_err(|error| error.to_string())?;
                 if let Some(((earlier, _), _)) = self.seeds.replace((source, seeds)) {
                     return Err(format!("line {earlier} has already set seeds"));
                 }
