@@ -189,18 +189,24 @@ fn conclude(
 fn rerun_instructions(options: &Options, round: &Round) -> String {
     let kinds: Vec<String> = options.faults.iter().map(ToString::to_string).collect();
     let directory = round.directory.display();
+    let history = quote(&format!("{directory}/history.json"));
     let server = match (&options.from, options.promises) {
-        (Some(etcd), _) => format!("FROM=\"{etcd}\" "),
-        (None, Guarantees::Etcd) => format!("ETCD=\"{}\" ", options.server),
+        (Some(etcd), _) => format!("FROM={} ", quote(etcd)),
+        (None, Guarantees::Etcd) => format!("ETCD={} ", quote(&options.server)),
         (None, Guarantees::Quorate) => String::new(),
     };
     format!(
         "saved in {directory}\n\
          rerun:   make torment {server}SEED={} MINUTES=1 FAULTS={}\n\
-         recheck: cargo run --release -p quorate-checks --example judge -- {directory}/history.json",
+         recheck: cargo run --release -p quorate-checks --example judge -- {history}",
         round.schedule.seed,
         kinds.join(","),
     )
+}
+
+/// Quotes a word for the shell, if it needs that.
+fn quote(word: &str) -> String {
+    shlex::try_quote(word).expect("an argument or a path has no NUL byte").into_owned()
 }
 
 fn progress() -> ProgressBar {

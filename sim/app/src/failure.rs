@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{env, fmt, fs, io, thread};
 
 use quorate_seeds::SEEDS_VARIABLE;
+use quorate_sim::base::shell::quote;
 
 /// Which side of a test has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,7 +122,7 @@ pub fn test_name() -> String {
 
 pub fn replay_command(test: &str, seed: u64) -> String {
     // Cargo passes its environment on to the test.
-    let flags = env::var("RUSTFLAGS").map(|flags| format!("RUSTFLAGS={flags:?} "));
+    let flags = env::var("RUSTFLAGS").map(|flags| format!("RUSTFLAGS={} ", quote(&flags)));
     let runs_ignored = env::args_os().any(|it| it == "--ignored" || it == "--include-ignored");
     let ignored = if runs_ignored { " -- --include-ignored" } else { "" };
     format!("{SEEDS_VARIABLE}={seed} {}cargo test {test}{ignored}", flags.unwrap_or_default())

@@ -123,14 +123,16 @@ impl<'a> Grader<'a> {
         self.show_printed(&plan)?;
         // The page suggests `make sim`, which would run the real code.
         let mut html = read(&page)?;
-        if let Some(start) = html.find(&format!("make sim PLAN={plan} "))
+        let suggestion = format!("make sim PLAN={} ", shlex::try_quote(&plan)?);
+        if let Some(start) = html.find(&suggestion)
             && let Some(len) = html[start..].find('"')
         {
             let command = format!("make exercise N={}", self.exercise.number);
             html.replace_range(start..start + len, &command);
         }
         fs::write(&page, html)?;
-        println!("\ntimeline: {page}\nreplay:   {} run --plan {plan}", self.simulator.display());
+        let replay = command_line(&self.simulator, &["run", "--plan", &plan])?;
+        println!("\ntimeline: {page}\nreplay:   {replay}");
         Ok(())
     }
 
@@ -185,7 +187,8 @@ fn run_limited(
     );
     command.args(["-c", &script]).arg(program).args(args);
     let status = command.stdout(output.try_clone()?).stderr(output).status()?;
-    let (run, file) = (format!("{} {}", program.display(), args.join(" ")), file.display());
+    let run = command_line(program, args)?;
+    let file = file.display();
     match status.code() {
         Some(0 | 1) => Ok((status.success(), read(file.to_string())?)),
         None if status.signal() == Some(SIGXCPU) => Err(format!(
@@ -250,4 +253,10 @@ mod tests {
                      verdict: VIOLATION\nLast events:\n  0.000020 heal\n";
         assert_eq!(printed_lines(trace), ["after 0.000010 n2: 1.5 votes"]);
     }
+}
+
+/// Formats a command for the shell.
+fn command_line(program: &Path, args: &[&str]) -> Result<String> {
+    let program = program.to_string_lossy();
+    Ok(shlex::try_join([&*program].into_iter().chain(args.iter().copied()))?)
 }

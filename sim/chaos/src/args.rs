@@ -115,10 +115,7 @@ fn seconds(count: u32) -> Duration {
 
 fn quoted(word: &OsStr) -> String {
     let word = word.to_string_lossy();
-    if !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "_.,:/=@-".contains(it)) {
-        return word.into_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    shlex::try_quote(&word).expect("an argument or a path has no NUL byte").into_owned()
 }
 
 fn parse_seconds(text: &str) -> Result<u32, &'static str> {

@@ -97,10 +97,5 @@ impl Args {
 
 /// Quotes a word for the shell, if it needs that.
 pub fn quote(word: &str) -> String {
-    let is_plain =
-        |character: char| character.is_ascii_alphanumeric() || "_-./=:,+@".contains(character);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    shlex::try_quote(word).expect("an argument or a path has no NUL byte").into_owned()
 }

@@ -10,6 +10,7 @@ pub(crate) mod ids;
 pub mod keyed_rng;
 pub mod overlaps;
 pub(crate) mod panics;
+pub mod shell;
 pub(crate) mod spec;
 pub mod time;
 pub mod trace;

@@ -5,6 +5,7 @@ use std::{env, fs, thread};
 
 use clap::Args;
 use quorate_sim::base::bug::{Bug, bug_variable};
+use quorate_sim::base::shell::quote;
 use quorate_sim::report::summary::Summary;
 use quorate_sim::run::Engine;
 use quorate_sim::search::model_check::{Bounds, UNSOUND, search};
@@ -48,7 +49,8 @@ pub fn exhaust(args: &ExhaustArgs) -> CliResult {
     let bounds = args.planted.map_or(bounds.clone(), |bug| {
         bounds.replace("--bug=", "--bug ").replace(&format!("--bug {bug}"), "")
     });
-    let next = format!("make exhaust BOUNDS='{}'{}", bounds.trim(), bug_variable(args.planted));
+    let next =
+        format!("make exhaust BOUNDS={}{}", quote(bounds.trim()), bug_variable(args.planted));
     say!("\n{}", Summary::of_steps(&violation, &path, next));
     Ok(false)
 }

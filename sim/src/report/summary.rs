@@ -13,6 +13,7 @@ use super::events::{Event, Subjects};
 use super::names::{watches, with_names};
 use super::page::Recorder;
 use crate::base::bug::{Bug, bug_variable};
+use crate::base::shell::quote;
 use crate::base::time::SECOND;
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::{Plan, Settings};
@@ -237,7 +238,7 @@ impl Summary {
     pub fn of_small_world(failure: &WorldFailure, seed: u64, planted: Option<Bug>) -> Self {
         let (name, bug) = (failure.world.name(), bug_variable(planted));
         let next = match failure.world {
-            SmallWorld::Model(_) => format!("make sim SEED={seed} WORLD='{name}'{bug}"),
+            SmallWorld::Model(_) => format!("make sim SEED={seed} WORLD={}{bug}", quote(name)),
             SmallWorld::Startup => format!("make startup SEED={seed}{bug}"),
         };
         let guarantee = (name, failure.world.guarantee());

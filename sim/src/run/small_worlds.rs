@@ -14,6 +14,7 @@ use quorate_testkit::narration::{NEW_RUN, with_reader};
 use quorate_testkit::worlds::{self, World};
 
 use crate::base::bug::{Bug, bug_variable};
+use crate::base::shell::quote;
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::{panics, watchdog};
@@ -134,7 +135,8 @@ impl WorldFailure {
             let name = world.name();
             let bug = bug_variable(Bug::active());
             let _guard = watchdog::watch(move |violation| {
-                format!("{name}: {violation}\n  replay: make sim SEED={seed} WORLD='{name}'{bug}")
+                let world = quote(name);
+                format!("{name}: {violation}\n  replay: make sim SEED={seed} WORLD={world}{bug}")
             });
             Some((world, world.check(seed, None).err()?))
         })?;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use crate::base::shell::quote;
 use crate::plan::generator::Generator;
 
 /// The source of a plan.
@@ -23,14 +24,7 @@ impl fmt::Display for Origin {
             Self::Seed(seed, Generator::Format2) => write!(f, "SEED={seed} GENERATOR=0.3"),
             Self::Seed(seed, Generator::V0_4) => write!(f, "SEED={seed} GENERATOR=0.4"),
             Self::Seed(seed, Generator::V0_5) => write!(f, "SEED={seed} GENERATOR=0.5"),
-            Self::File(file) => {
-                let file = file.to_string_lossy();
-                if file.chars().all(|it| it.is_alphanumeric() || "/._-+".contains(it)) {
-                    write!(f, "PLAN={file}")
-                } else {
-                    write!(f, "PLAN='{}'", file.replace('\'', r"'\''"))
-                }
-            }
+            Self::File(file) => write!(f, "PLAN={}", quote(&file.to_string_lossy())),
         }
     }
 }

@@ -43,10 +43,11 @@ impl Files {
     pub fn report(&self, input: &[u8], failure: &str) -> String {
         let file = self.write("found", input);
         let file = file.canonicalize().unwrap_or(file);
+        let file = file.to_string_lossy();
+        let input_file = shlex::try_quote(&file).expect("a path has no NUL byte");
         let name = self.name;
         format!(
-            "{name}: {failure}\n  input:  {file} ({len} bytes)\n  replay: make fuzz TARGET={name} INPUT={file}",
-            file = file.display(),
+            "{name}: {failure}\n  input:  {file} ({len} bytes)\n  replay: make fuzz TARGET={name} INPUT={input_file}",
             len = input.len()
         )
     }
