@@ -3,6 +3,8 @@
 #[allow(dead_code, reason = "only `quorate-bugs` applies the edits")]
 #[path = "bugs/src/catalog.rs"]
 mod catalog;
+#[path = "bugs/src/text_file.rs"]
+mod text_file;
 
 use std::fmt::Write as _;
 use std::path::Path;

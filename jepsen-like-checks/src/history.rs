@@ -49,7 +49,9 @@ mod watch;
 pub use bytes::ByteString;
 pub use check::Malformed;
 pub use exchange::Exchange;
-pub use json::{Kind, LINE_LIMIT, Problem, ReadError, Reader, Writer};
+pub use json::{Kind, Problem, ReadError, Writer};
+#[cfg(not(target_family = "wasm"))]
+pub use json::{LINE_LIMIT, Reader};
 pub use lease::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,

@@ -25,6 +25,8 @@ mod cli {
     pub mod startup;
     pub mod sweep;
 }
+#[path = "../bugs/src/text_file.rs"]
+mod text_file;
 
 use std::fmt::Display;
 use std::io::{self, Write as _};

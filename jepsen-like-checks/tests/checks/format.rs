@@ -148,6 +148,26 @@ fn a_byte_order_mark_and_empty_lines_are_ignored() {
 }
 
 #[test]
+fn utf_16_is_read_in_pieces_of_any_size() {
+    let plain = format!("{HEADER}{}\n", PUT.replace("\"x\"", "\"\u{e9}\u{1f600}\""));
+    let text = format!("\u{feff}{plain}");
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for capacity in [1, 3, 8192] {
+        let input = std::io::BufReader::with_capacity(capacity, &utf16[..]);
+        assert_eq!(History::read(input).unwrap(), History::read(plain.as_bytes()).unwrap());
+    }
+}
+
+#[test]
+fn malformed_bytes_are_an_error_that_names_their_line() {
+    for rest in [&b"{\"op\":\xff}\n"[..], b"\xc3"] {
+        let text = [HEADER.as_bytes(), PUT.as_bytes(), b"\n", rest].concat();
+        let error = History::read(&text[..]).unwrap_err().to_string();
+        assert!(error.starts_with("line 3: ") && error.contains("not valid UTF-8"), "{error}");
+    }
+}
+
+#[test]
 fn fields_that_are_zero_or_false_may_be_left_out() {
     let call = |name: &str, request: &str, response: &str| {
         format!(

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::Result;
+use crate::{Result, text_file};
 
 /// All bugs and their edits.
 #[derive(Default)]
@@ -61,7 +61,7 @@ impl Catalog {
     /// Reads the bugs of the workspace at `root`.
     pub fn read(root: &Path) -> Result<Self> {
         let read = |file: &str| {
-            fs::read_to_string(root.join(file)).map_err(|error| format!("{file}: {error}"))
+            text_file::read(&root.join(file)).map_err(|error| format!("{file}: {error}"))
         };
         let mut catalog = Self::default();
         let mut files = Vec::new();
@@ -89,9 +89,7 @@ impl Catalog {
     pub fn parse(&mut self, file: &str, text: &str) -> Result<()> {
         let (mut bug, mut is_continued) = (None, false);
         let mut first_edit = self.edits.len();
-        for (line, number) in
-            text.trim_start_matches('\u{feff}').lines().map(str::trim_end).zip(1..)
-        {
+        for (line, number) in text.lines().map(str::trim_end).zip(1..) {
             let location = format!("{file}:{number}");
             let invalid = || format!("{file}:{number}: unexpected line: {line}");
             let (keyword, rest) = line.split_once(' ').unwrap_or((line, ""));

@@ -8,6 +8,7 @@ mod grader;
 mod patch;
 #[cfg(test)]
 mod tests;
+mod text_file;
 mod tokens;
 mod workspace;
 

@@ -16,7 +16,7 @@ use quorate_sim::search::sweep::Sweep;
 
 use super::shrink::runs_bar;
 use super::source::read_plan;
-use crate::{CliError, CliResult, check_build, file_error};
+use crate::{CliError, CliResult, check_build, file_error, text_file};
 
 #[derive(Args)]
 pub struct BugsArgs {
@@ -101,7 +101,7 @@ fn record(seeds: &Seeds, bug: Bug, list: Option<&Path>) -> Result<(), CliError> 
     let text = match list {
         Some(_) => Ok(seeds.to_string()),
         None if seed == bug.seed() => return Ok(()),
-        None => fs::read_to_string(file).map(|text| bugs::with_recorded_seed(&text, bug, seed)),
+        None => text_file::read(file).map(|text| bugs::with_recorded_seed(&text, bug, seed)),
     };
     text.and_then(|text| fs::write(file, text)).map_err(|error| file_error(file, &error))
 }
@@ -109,7 +109,7 @@ fn record(seeds: &Seeds, bug: Bug, list: Option<&Path>) -> Result<(), CliError> 
 /// Reads the seeds from a list, which need not exist yet, or else from the `.bugs` files.
 pub fn read_seeds(list: Option<&Path>) -> Result<Seeds, CliError> {
     let Some(file) = list else { return Ok(Seeds::recorded()) };
-    match fs::read_to_string(file) {
+    match text_file::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Seeds::default()),
         Err(error) => Err(file_error(file, &error)),
         Ok(text) => text.parse().map_err(|error: String| file_error(file, &error)),

@@ -1,6 +1,5 @@
 //! The options that select a plan, and `quorate-sim plan`, which prints it.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -11,7 +10,7 @@ use quorate_sim::plan::text::{Format, Parsed};
 use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::search::origin::Origin;
 
-use crate::{CliError, CliResult, file_error, show};
+use crate::{CliError, CliResult, file_error, show, text_file};
 
 /// The number of warnings or errors that are printed for one file.
 const MAX_MESSAGES: usize = 10;
@@ -135,19 +134,8 @@ pub fn parse_plan(file: &Path, text: &str) -> Result<Parsed, CliError> {
     Parsed::new(text).map_err(|it| file_error(file, &first_messages(&it.to_string())))
 }
 
-/// Reads UTF-8, or the UTF-16 that PowerShell writes. Keywords are ASCII, so comments may be in any
-/// other encoding.
 pub fn read_text(file: &Path) -> Result<String, CliError> {
-    let utf16 = |bytes: &[u8], decode: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(
-            &bytes.as_chunks().0.iter().copied().map(decode).collect::<Vec<_>>(),
-        )
-    };
-    Ok(match fs::read(file).map_err(|error| file_error(file, &error))?.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        bytes => String::from_utf8_lossy(bytes).into_owned(),
-    })
+    text_file::read(file).map_err(|error| file_error(file, &error))
 }
 
 pub fn warn(file: &Path, warnings: &[String]) {

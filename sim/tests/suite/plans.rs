@@ -123,7 +123,7 @@ fn a_line_without_a_number_gets_one_that_is_free() {
 #[test]
 fn comments_and_blank_lines_are_ignored() {
     let plan = Plan::draw(1);
-    let text = format!("\u{feff}{plan}").replace('\n', "\t # why\r\n\r\n");
+    let text = plan.to_string().replace('\n', "\t # why\r\n\r\n");
     assert_eq!(text.parse::<Plan>(), Ok(plan));
 }
 

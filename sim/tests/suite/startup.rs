@@ -131,7 +131,7 @@ fn plans_that_once_failed_hold() {
 #[test]
 fn a_plan_reads_back_and_runs_the_same_way() {
     let drawn = StartupPlan::draw(7);
-    let saved = format!("\u{feff}# a remark\n{drawn}").replace('\n', " \r\n");
+    let saved = format!("# a remark\n{drawn}").replace('\n', " \r\n");
     assert_eq!(saved.parse().as_ref(), Ok(&drawn));
     assert_eq!(events(&drawn), events(&drawn));
     for line in ["add", "add 0", "add 5", "grow 1", "add 1 crash", "add 1 burn 3", "members 9"] {
@@ -177,7 +177,7 @@ fn a_joiner_does_not_record_the_copy_that_it_meets_first() {
 }
 
 fn warnings(lines: &str) -> Result<Vec<String>, String> {
-    let text = format!("\u{feff}quorate startup plan 1; {lines}").replace("; ", "\r\n");
+    let text = format!("quorate startup plan 1; {lines}").replace("; ", "\r\n");
     StartupPlan::parse_with_warnings(&text).map(|(_, it)| it).map_err(|error| error.to_string())
 }
 

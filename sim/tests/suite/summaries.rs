@@ -76,6 +76,30 @@ fn a_run_warns_of_faults_that_had_no_effect() {
 }
 
 #[test]
+fn a_saved_file_may_have_a_byte_order_mark_but_no_malformed_bytes() {
+    for (command, header) in [
+        (&["plan", "--plan"][..], "quorate plan 3"),
+        (&["startup", "--plan"], "quorate startup plan 1"),
+    ] {
+        let run = |bytes: &[u8]| simulator(&[command, &[&file("saved.plan", bytes)]].concat());
+        let text = format!("\u{feff}{header}\n# caf\u{e9}\n");
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for saved in [text.as_bytes(), &utf16] {
+            let (code, _, error) = run(saved);
+            assert_eq!(code, 0, "{error}");
+        }
+        let latin1 = [header.as_bytes(), b"\n# caf\xe9\n"].concat();
+        for (saved, reason) in [
+            (&latin1[..], "line 2: not valid UTF-8"),
+            (&utf16[..utf16.len() - 1], "line 2: not valid UTF-16BE"),
+        ] {
+            let (code, _, error) = run(saved);
+            assert!(code == 2 && error.contains(reason), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_failed_assertion_shows_the_first_field_that_differs() {
     for (left, right, shown) in [
         (

@@ -88,7 +88,7 @@ impl Parsed {
 
 /// Returns the lines that are not blank, without their comments.
 pub(crate) fn lines(text: &str) -> Vec<Source<'_>> {
-    let lines = text.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r'));
+    let lines = text.lines().flat_map(|line| line.split('\r'));
     let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
     (1..).zip(lines).filter(|(_, line)| !line.is_empty()).collect()
 }

@@ -42,7 +42,7 @@ impl StartupPlan {
     /// # Errors
     /// A line is malformed, or any other line cannot do what it says.
     pub fn parse_with_warnings(text: &str) -> Result<(Self, Vec<String>), ParseError> {
-        let lines = text.trim_start_matches('\u{feff}').lines();
+        let lines = text.lines();
         let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
         let mut lines = lines.zip(1..).filter(|(line, _)| !line.is_empty());
         if lines.next().is_none_or(|(line, _)| line != HEAD) {

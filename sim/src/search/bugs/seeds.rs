@@ -26,7 +26,7 @@ pub fn with_recorded_seed(text: &str, bug: Bug, seed: Option<u64>) -> String {
     let (mut updated, mut current, mut is_described) = (String::new(), None, false);
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
     for line in text.split_inclusive('\n') {
-        match line.trim_start_matches('\u{feff}').trim_end().split_once(' ') {
+        match line.trim_end().split_once(' ') {
             Some(("bug" | "mistake", name)) => current = Some(name),
             _ if current != Some(bug.name()) => {}
             Some(("seed", _)) => continue,
