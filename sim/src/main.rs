@@ -78,7 +78,7 @@ enum Command {
     Plan(cli::source::PlanArgs),
     /// Print the combined hash of a range of seeds for each engine, to compare builds.
     Hash {
-        /// Range of seeds, such as 1..100 (the end is exclusive).
+        /// A seed, or a range such as 1..100 (the end is exclusive).
         #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..50")]
         seeds: Range<u64>,
         /// Use only this simulation engine: raw or madsim (default: both).

@@ -21,7 +21,7 @@ const REPLAY_EVERY: u64 = 100;
 
 #[derive(Args)]
 pub struct CoverageArgs {
-    /// Range of seeds, such as 1..1000 (the end is exclusive).
+    /// A seed, or a range such as 1..1000 (the end is exclusive).
     #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..10001")]
     seeds: Range<u64>,
     /// Index of this process among --workers, starting at 0.

@@ -21,7 +21,7 @@ use crate::{CliResult, check_build, progress, show};
 
 #[derive(Args)]
 pub struct SweepArgs {
-    /// Range of seeds, such as 1..1000 (the end is exclusive).
+    /// A seed, or a range such as 1..1000 (the end is exclusive).
     #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..1001")]
     seeds: Range<u64>,
     /// Run this plan file with each seed, and save the failing plans in target/sweep.
