@@ -17,7 +17,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
-use quorate_core::store::{Image, InParts, Loader, Step, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Image, InParts, Loader, Step, Store};
 use quorate_testkit::store::harness::{all, delete, entry, one, read, read_in_steps};
 
 const KEYS: u64 = 1_000_000;
@@ -68,7 +68,7 @@ fn time_rounds(label: &str, items: u64, mut work: impl FnMut()) {
 
 fn main() {
     let mut store = Store::new();
-    let mut image = Image::new(None);
+    let mut image = Image::new(FULL_BATCH_BYTES);
     time_calls("an empty measurement", SAMPLE, |n| n, |n| n);
     let mut fill = |entry| {
         image.push(store.apply(from_ref(&entry)).rows);

@@ -35,7 +35,6 @@ extern crate alloc;
 pub mod api;
 #[doc(hidden)] // Public for the server, the CLI and the simulator.
 pub mod archive;
-mod compat;
 #[doc(hidden)] // Public for the server, the CLI and the simulator.
 pub mod diagnosis;
 #[doc(hidden)] // Public for the fuzz tests, which forge checksums.
@@ -49,7 +48,6 @@ pub mod lock;
 pub mod maintenance;
 pub mod member;
 pub mod migration;
-pub mod planted;
 pub mod proxy;
 pub mod quorum;
 pub mod raft;
@@ -65,6 +63,3 @@ pub mod types;
 pub mod version;
 pub mod wal;
 pub mod watch;
-
-#[allow(deprecated)]
-pub use compat::actors;

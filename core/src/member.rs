@@ -77,8 +77,6 @@ pub use shutdown::{RequestDrain, Resign, ResignInput, ResignStep, Resigned};
 use transfer::{Goal, Transfers};
 use versions::Versions;
 
-pub use crate::compat::renamed::member::*;
-
 /// Back-pressure: committed entries that wait to be applied (semantics KV-35).
 const MAX_UNAPPLIED: u64 = 5000;
 /// Back-pressure: bytes that wait for a quorum.
@@ -137,7 +135,6 @@ impl Member {
             window: config.window,
             retention: config.retention,
             seed: config.seed,
-            planted: None,
         };
         Self {
             raft: Raft::new(raft, start),

@@ -10,8 +10,6 @@ pub use quorate_raft::{majority, majority_value};
 
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, Voters};
-#[allow(deprecated)]
-pub use crate::compat::agreed;
 use crate::types::NodeId;
 
 /// A Raft configuration: the set of voters, or two sets during joint consensus.

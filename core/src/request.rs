@@ -35,7 +35,6 @@ use crate::types::{LeaseId, LeaseLife, NodeId, RequestId, Seconds};
 pub use self::cost::{cost, kept_bytes};
 pub use self::txn::{MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, check_txn_at, txn_kind};
 pub(crate) use self::txn::{may_repeat_keys, txn_level};
-pub use crate::compat::renamed::request::*;
 
 /// etcd's default for `max-request-bytes`: 1.5 MiB.
 pub const MAX_REQUEST_BYTES: usize = 1_572_864;

@@ -31,6 +31,7 @@ mod access;
 mod capacity;
 mod keep_alive;
 mod login;
+mod proposal;
 mod reading;
 mod response;
 mod route;
@@ -57,9 +58,6 @@ pub use self::keep_alive::{KeepAliveLimits, KeepAlives, KeptAlive};
 pub use self::response::Response;
 pub use self::route::{Next, Route};
 pub use self::waiters::{WaitLimits, Waiters};
-pub use crate::compat::renamed::router::*;
-#[allow(deprecated)]
-pub use crate::compat::response_budget::{Reservation, ResponseBudget};
 pub use crate::limits::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 
 /// An API request and its caller.

@@ -30,7 +30,6 @@ use core::fmt;
 
 pub use quorate_raft::{Chunk, IncomingId, OutgoingId};
 
-pub use crate::compat::renamed::snap::*;
 use crate::quorum::Configuration;
 use crate::types::{Index, LogId, NodeId, Term};
 use crate::wal::{FileOp, ReadDisk};

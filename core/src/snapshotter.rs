@@ -15,9 +15,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::task::Poll;
 
-pub use crate::compat::renamed::snapshotter::*;
 use crate::member::Input;
-use crate::planted::Bug;
 use crate::snap::{
     Chunk, ChunkResult, IncomingId, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
 };
@@ -80,12 +78,7 @@ impl Snapshotter {
     /// Creates a snapshotter with the files that earlier runs left. Each chunk holds `chunk_bytes`
     /// bytes of rows.
     #[must_use]
-    pub fn new(
-        identity: Identity,
-        chunk_bytes: usize,
-        snapshot_files: SnapshotFiles,
-        _: Option<Bug>,
-    ) -> Self {
+    pub fn new(identity: Identity, chunk_bytes: usize, snapshot_files: SnapshotFiles) -> Self {
         let (captures, incoming, ready) = (BTreeMap::new(), None, None);
         Self {
             cluster: identity.cluster,
@@ -105,15 +98,11 @@ impl Snapshotter {
         Self { cache: Some((recent, bytes)), ..self }
     }
 
-    /// Captures the next chunk of an outgoing snapshot. Returns `None` if the store has been
-    /// replaced since the first, which aborts the transfer. The store must not change during the
-    /// call.
-    pub fn capture(&mut self, store: &Store, outgoing: OutgoingId, offset: u64) -> Option<Input> {
-        self.capture_with(store, outgoing, offset, &mut Values::default())
-    }
-
-    /// Like [`Self::capture`]. If `values` are then waiting, load them and repeat the call.
-    pub fn capture_with(
+    /// Captures the next chunk of an outgoing snapshot. The store must not change during the call.
+    ///
+    /// Returns `None` if `values` are waiting: load them, and repeat the call. Also returns `None`
+    /// if the store has been replaced since the first chunk, which aborts the transfer.
+    pub fn capture(
         &mut self,
         store: &Store,
         outgoing: OutgoingId,
@@ -125,7 +114,7 @@ impl Snapshotter {
             return None;
         }
         assert_eq!(capture.offset(), offset, "chunks are captured in order");
-        let Poll::Ready(chunk) = capture.next_with(store, self.chunk_bytes, values) else {
+        let Poll::Ready(chunk) = capture.next(store, self.chunk_bytes, values) else {
             return None;
         };
         if chunk.last {

@@ -19,7 +19,6 @@ use alloc::string::String;
 use core::fmt;
 
 use crate::api::{Refusal, Unavailable, wire};
-pub use crate::compat::renamed::version::*;
 use crate::types::NodeId;
 
 /// An etcd release, such as 3.6.

@@ -18,7 +18,7 @@ DOORS=(
   'quorate_core::store::apply::*::dispatch'
   'quorate_core::store::apply::*::resume'
   'quorate_core::watch::actor::WatchActor::step'
-  'quorate_core::router::route::Route::read_store_within'
+  'quorate_core::router::route::Route::read_store'
 )
 DIR=$(mktemp -d)
 trap 'rm -rf "$DIR"' EXIT

@@ -240,7 +240,7 @@ impl Writer {
     ) -> Poll<Upload> {
         let base = self.base.as_mut().expect("the base is incomplete");
         if let Some(capture) = base.capture.as_mut().filter(|_| !base.part.is_full(config)) {
-            let chunk = ready!(capture.next_with(store, config.chunk_bytes, values));
+            let chunk = ready!(capture.next(store, config.chunk_bytes, values));
             values.clear();
             base.capture.take_if(|_| chunk.last);
             base.part.push((base.mark, chunk.bytes));

@@ -25,4 +25,3 @@ pub use self::records::{Address, Mismatch, initial_members, own_index};
 pub use self::registry::{
     Input, Output, PAUSES, Registration, RegistryRequest, RegistryResponse, WAIT,
 };
-pub use crate::compat::renamed::discovery::*;

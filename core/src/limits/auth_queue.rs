@@ -61,7 +61,7 @@ pub struct AuthQueue {
     waiting: BTreeMap<Source, VecDeque<(Attempt, User)>>,
     running: BTreeMap<Attempt, (Source, User)>,
     failures: BTreeMap<(Source, User), Failures>,
-    /// The passwords of waiting and running attempts, if the driver has supplied them.
+    /// The passwords of waiting and running attempts.
     guesses: BTreeMap<Attempt, Guess>,
     wrong: WrongPasswords<(Source, User)>,
     /// The attempts to reject without a check, each with its delay.
@@ -100,20 +100,26 @@ impl AuthQueue {
         self.now.0 += ticks.0;
     }
 
-    /// Queues an attempt to authenticate as `user`.
+    /// Queues an attempt to authenticate as `user`. One with a known wrong password goes to
+    /// [`Self::take_repeats`] instead, now or as soon as that is known.
     pub fn arrive(
         &mut self,
         attempt: Attempt,
         source: Source,
         user: &str,
+        guess: Guess,
     ) -> Result<(), AuthQueueFull> {
+        let user = hash_name(user);
+        if self.wrong.contains((source, user), guess) {
+            self.reject_repeat(attempt, (source, user), guess);
+            return Ok(());
+        }
         let is_new = !self.waiting.contains_key(&source);
         if is_new && self.waiting.len() >= MAX_SOURCES {
             return Err(AuthQueueFull);
         }
         let allows_burst = self.waiting.values().map(VecDeque::len).sum::<usize>() < BURST;
         let queue = self.waiting.entry(source).or_default();
-        let user = hash_name(user);
         let has_failed = self.failures.contains_key(&(source, user));
         let is_repeated = has_failed && queue.iter().any(|(_, waiting)| *waiting == user);
         let limit = match (is_repeated, allows_burst) {
@@ -125,25 +131,6 @@ impl AuthQueue {
             return Err(AuthQueueFull);
         }
         queue.push_back((attempt, user));
-        Ok(())
-    }
-
-    /// Like [`Self::arrive`], but an attempt with a known wrong password goes to
-    /// [`Self::take_repeats`] instead, now or as soon as that is known.
-    #[doc(hidden)]
-    pub fn arrive_with(
-        &mut self,
-        attempt: Attempt,
-        source: Source,
-        user: &str,
-        guess: Guess,
-    ) -> Result<(), AuthQueueFull> {
-        let key = (source, hash_name(user));
-        if self.wrong.contains(key, guess) {
-            self.reject_repeat(attempt, key, guess);
-            return Ok(());
-        }
-        self.arrive(attempt, source, user)?;
         self.guesses.insert(attempt, guess);
         Ok(())
     }
@@ -178,7 +165,7 @@ impl AuthQueue {
     /// Records the result of a check.
     pub fn finish(&mut self, attempt: Attempt, succeeded: bool) {
         let Some(key) = self.running.remove(&attempt) else { return };
-        let guess = self.guesses.remove(&attempt);
+        let guess = self.guesses.remove(&attempt).expect("each attempt has a password");
         if succeeded {
             self.failures.remove(&key);
             return;
@@ -187,10 +174,8 @@ impl AuthQueue {
         let before = self.failures.get(&key).map_or(0, |failures| failures.count);
         let until = Ticks(self.now.0 + backoff(before).0);
         self.failures.insert(key, Failures { count: before + 1, until });
-        if let Some(guess) = guess {
-            self.wrong.record(key, guess, self.now);
-            self.reject_waiting_repeats(key, guess);
-        }
+        self.wrong.record(key, guess, self.now);
+        self.reject_waiting_repeats(key, guess);
     }
 
     fn reject_waiting_repeats(&mut self, key @ (source, user): (Source, User), guess: Guess) {

@@ -16,7 +16,6 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::link::TimeoutScale;
-use crate::planted::Bug;
 use crate::types::Ticks;
 
 /// Descriptors reserved for the WAL (including removed segments), snapshots, the store's journals,
@@ -131,19 +130,10 @@ impl Connections {
         Self { share, timeout: None, now: Ticks(0), open, last: 0, reported: false }
     }
 
-    /// Creates a limit of `share` peer connections that await their handshake. The second parameter
-    /// is ignored, and remains for compatibility.
+    /// Creates a limit of `share` peer connections that await their handshake.
     #[must_use]
-    pub fn of_members(share: usize, _: Option<Bug>) -> Self {
-        Self { timeout: Some(HANDSHAKE_TIMEOUT), ..Self::of_clients(share) }
-    }
-
-    /// Lengthens the waits for peers.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
-        self.timeout = self.timeout.map(|timeout| scale.ticks(timeout));
-        self
+    pub fn of_members(share: usize, scale: TimeoutScale) -> Self {
+        Self { timeout: Some(scale.ticks(HANDSHAKE_TIMEOUT)), ..Self::of_clients(share) }
     }
 
     /// Admits a connection if there is capacity, or if another can be evicted. Each admitted
@@ -252,7 +242,7 @@ mod tests {
 
     #[test]
     fn silent_peer_connections_are_evicted_or_time_out() {
-        let mut connections = Connections::of_members(2, None);
+        let mut connections = Connections::of_members(2, TimeoutScale::default());
         let enter = |connections: &mut Connections| connections.enter().unwrap();
         assert_eq!(enter(&mut connections), Entered { number: 1, instead_of: None });
         assert_eq!(connections.tick(Ticks(1)), []);
@@ -267,7 +257,7 @@ mod tests {
 
     #[test]
     fn connection_exempt_from_timeout_can_be_evicted() {
-        let mut connections = Connections::of_members(1, None);
+        let mut connections = Connections::of_members(1, TimeoutScale::default());
         let exempt = connections.enter().unwrap().number;
         connections.exempt_from_timeout(exempt);
         assert_eq!(connections.tick(Ticks(100 * HANDSHAKE_TIMEOUT.0)), []);

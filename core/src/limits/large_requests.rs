@@ -157,18 +157,10 @@ impl LargeRequests {
         bytes > SMALL
     }
 
-    /// Queues a large request, and admits it if it fits.
-    pub fn arrive(&mut self, bytes: usize) -> Result<Ticket, Unavailable> {
-        self.arrive_from(None, bytes)
-    }
-
-    /// Like [`Self::arrive`]. Requests of unknown origin share one queue, and use no reserve.
+    /// Queues a large request, and admits it if it fits. Requests of unknown origin share one queue,
+    /// and use no reserve.
     #[doc(hidden)]
-    pub fn arrive_from(
-        &mut self,
-        from: Option<Uploader>,
-        bytes: usize,
-    ) -> Result<Ticket, Unavailable> {
+    pub fn arrive(&mut self, from: Option<Uploader>, bytes: usize) -> Result<Ticket, Unavailable> {
         self.last += 1;
         let ticket =
             Ticket { number: self.last, bytes, from, progress: self.progress, idle: Ticks(0) };
@@ -319,7 +311,8 @@ mod tests {
     fn large_requests_wait_until_admitted_or_timed_out() {
         let mut requests = LargeRequests::new(10_000);
         assert!(!LargeRequests::is_large(SMALL) && LargeRequests::is_large(SMALL + 1));
-        let [alone, a, b, c] = [50_000, 5000, 5000, 1].map(|bytes| requests.arrive(bytes).unwrap());
+        let [alone, a, b, c] =
+            [50_000, 5000, 5000, 1].map(|bytes| requests.arrive(None, bytes).unwrap());
         assert_eq!(admissions(&requests, [&alone, &a]), [LargeRequestAdmission::Enter, WAIT]);
         assert_eq!(
             requests.admission(&a, ADMISSION_TIMEOUT),
@@ -336,7 +329,7 @@ mod tests {
     fn requests_are_admitted_in_arrival_order() {
         let mut requests = LargeRequests::new(10_000);
         let [_admitted, large, small] =
-            [6000, 9000, 4000].map(|bytes| requests.arrive(bytes).unwrap());
+            [6000, 9000, 4000].map(|bytes| requests.arrive(None, bytes).unwrap());
         assert_eq!(admissions(&requests, [&large, &small]), [WAIT; 2]);
         requests.leave(large);
         assert_eq!(admissions(&requests, [&small]), [LargeRequestAdmission::Enter]);
@@ -346,7 +339,8 @@ mod tests {
     fn each_waiting_request_is_charged_one_window() {
         let mut requests = LargeRequests::new(1);
         for bytes in [10 * REQUEST_WINDOW, SMALL + 1] {
-            let tickets: Vec<_> = (0..10_000).map_while(|_| requests.arrive(bytes).ok()).collect();
+            let tickets: Vec<_> =
+                (0..10_000).map_while(|_| requests.arrive(None, bytes).ok()).collect();
             assert_eq!(tickets.len(), 1 + UNREAD_BYTES / REQUEST_WINDOW);
             tickets.into_iter().rev().for_each(|ticket| requests.leave(ticket));
             assert_eq!((requests.reserved, requests.waiting.len()), ([0; 4], 0));

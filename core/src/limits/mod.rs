@@ -29,7 +29,3 @@ pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMe
 pub use send_windows::{SendProgress, SendWindows};
 #[doc(hidden)]
 pub use wrong_passwords::Guess;
-
-pub use crate::compat::renamed::limits::*;
-#[allow(deprecated)]
-pub use crate::compat::response_budget::{Reservation, ResponseBudget};

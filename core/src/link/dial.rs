@@ -15,10 +15,11 @@ use core::ops::Range;
 use super::{LinkNotice, Output};
 use crate::types::Ticks;
 
-/// The initial and maximum backoff after a failure.
-pub const PAUSES: (Ticks, Ticks) = (Ticks(5), Ticks(100));
-/// The longest pause between two attempts at one address, with prompt redialing.
-const REDIAL: Ticks = Ticks::from_millis(150);
+/// The initial backoff after a failure.
+pub const MIN_BACKOFF: Ticks = Ticks::from_millis(50);
+/// The longest pause between two attempts at one address. A member must reach a stale sole voter
+/// while that [listens](crate::startup::LISTEN).
+pub const MAX_BACKOFF: Ticks = Ticks::from_millis(150);
 /// The timeout for the peer's handshake response.
 pub const HANDSHAKE_TIMEOUT: Ticks = Ticks(300);
 
@@ -33,8 +34,7 @@ pub(super) struct Dialler {
     /// The latest consecutive attempts that were refused while no connection was open.
     refused: Range<u64>,
     backoff: Ticks,
-    pub is_prompt: bool,
-    pub handshake_timeout: Ticks,
+    handshake_timeout: Ticks,
     /// Whether the peer has responded since the last failure. A dead connection can stay open.
     has_responded: bool,
     /// The last reported failure for each address. Cleared once a connection is stable.
@@ -50,8 +50,8 @@ enum Phase {
 }
 
 impl Dialler {
-    pub fn new(addresses: usize) -> Self {
-        let (phase, backoff) = (Phase::Backoff(Ticks(0)), PAUSES.0);
+    pub fn new(addresses: usize, handshake_timeout: Ticks) -> Self {
+        let (phase, backoff) = (Phase::Backoff(Ticks(0)), MIN_BACKOFF);
         Self {
             addresses,
             address: 0,
@@ -59,8 +59,7 @@ impl Dialler {
             refused: 0..0,
             phase,
             backoff,
-            is_prompt: false,
-            handshake_timeout: HANDSHAKE_TIMEOUT,
+            handshake_timeout,
             has_responded: false,
             reported: BTreeMap::new(),
         }
@@ -128,7 +127,7 @@ impl Dialler {
 
     /// Resets the backoff once a connection is stable. Returns the event to log, if any.
     pub fn on_stable(&mut self) -> Option<LinkNotice> {
-        self.backoff = PAUSES.0;
+        self.backoff = MIN_BACKOFF;
         let is_news = self.has_responded && !core::mem::take(&mut self.reported).is_empty();
         is_news.then_some(LinkNotice::Reached)
     }
@@ -158,18 +157,16 @@ impl Dialler {
 
     /// Schedules the next attempt, and doubles the backoff.
     pub fn back_off(&mut self, now: Ticks) {
-        if self.is_prompt {
-            // The addresses are tried in turn, so they share the pause.
-            self.backoff =
-                self.backoff.min(Ticks((REDIAL.0 / self.addresses.max(1) as u64).max(1)));
-        }
-        self.phase = Phase::Backoff(Ticks(now.0 + self.backoff.0));
-        self.backoff = Ticks(self.backoff.0 * 2).min(PAUSES.1);
+        // The addresses are tried in turn, so they share the pause.
+        let longest = (MAX_BACKOFF.0 / self.addresses.max(1) as u64).max(1);
+        let pause = self.backoff.0.min(longest);
+        self.phase = Phase::Backoff(Ticks(now.0 + pause));
+        self.backoff = Ticks(2 * pause);
     }
 
     /// Starts over with a new number of addresses, which may be zero.
     pub fn set_addresses(&mut self, addresses: usize, now: Ticks) {
-        (self.addresses, self.address, self.backoff) = (addresses, 0, PAUSES.0);
+        (self.addresses, self.address, self.backoff) = (addresses, 0, MIN_BACKOFF);
         self.forget_refusals();
         self.dial_soon(now);
     }
@@ -177,7 +174,7 @@ impl Dialler {
     /// Shortens the current wait, because the next attempt will probably succeed.
     pub fn dial_soon(&mut self, now: Ticks) {
         if let Phase::Backoff(until) = &mut self.phase {
-            *until = (*until).min(Ticks(now.0 + PAUSES.0.0));
+            *until = (*until).min(Ticks(now.0 + MIN_BACKOFF.0));
         }
     }
 }

@@ -25,7 +25,7 @@
 //! - A connection is replaced only by a newer one dialed by the same side that has received data. A
 //!   handshake is not enough.
 //! - At most [`MAX_CONNECTIONS`] connections are open.
-//! - While no dialed connection works, the member redials at most [`PAUSES`]`.1` after the last
+//! - While no dialed connection works, the member redials at most [`MAX_BACKOFF`] after the last
 //!   attempt.
 
 #[doc(hidden)] // Public for the server and the simulator.
@@ -41,12 +41,10 @@ use core::ops::RangeInclusive;
 
 use self::connection::Connection;
 use self::dial::Dialler;
-use crate::planted::Bug;
 use crate::types::Ticks;
 
-pub use self::dial::{HANDSHAKE_TIMEOUT, PAUSES};
+pub use self::dial::{HANDSHAKE_TIMEOUT, MAX_BACKOFF, MIN_BACKOFF};
 pub use self::timeout_scale::TimeoutScale;
-pub use crate::compat::renamed::link::*;
 
 /// The supported peer protocol versions. Two members use the newest that both support.
 pub const PROTOCOLS: RangeInclusive<u64> = 2..=FRAGMENTS;
@@ -179,34 +177,17 @@ impl Link {
     /// Creates a link to a peer with this many `addresses`. The first dial attempt is due
     /// immediately.
     #[must_use]
-    pub fn new(addresses: usize, _: Option<Bug>) -> Self {
+    pub fn new(addresses: usize, scale: TimeoutScale) -> Self {
         Self {
             now: Ticks(0),
-            scale: TimeoutScale::default(),
-            dialler: Dialler::new(addresses),
+            scale,
+            dialler: Dialler::new(addresses, scale.ticks(HANDSHAKE_TIMEOUT)),
             open: Vec::new(),
             route: None,
             next_beat: HEARTBEAT_INTERVAL,
             detour_reported: false,
             one_way_since: Some(Ticks(0)),
         }
-    }
-
-    /// Pauses for at most 150 ms before it redials an address. Members need this to reach a
-    /// stale sole voter while it [listens](crate::startup::LISTEN).
-    #[must_use]
-    pub fn with_prompt_redial(mut self) -> Self {
-        self.dialler.is_prompt = true;
-        self
-    }
-
-    /// Lengthens the waits for peers.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
-        self.scale = scale;
-        self.dialler.handshake_timeout = scale.ticks(HANDSHAKE_TIMEOUT);
-        self
     }
 
     /// Consumes one input; appends to `out` what the caller must do, in order.

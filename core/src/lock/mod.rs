@@ -41,7 +41,6 @@ use crate::api::v3electionpb::{
 };
 use crate::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use crate::api::{Failure as CallFailure, Unavailable};
-use crate::planted::Bug;
 use crate::router;
 
 use self::contender::Contender;
@@ -50,7 +49,6 @@ use self::once::Once;
 
 pub use self::contender::QueuePosition;
 pub use self::failure::Failure;
-pub use crate::compat::renamed::lock::*;
 
 /// A Lock or Election request.
 #[derive(Clone, PartialEq, Debug)]
@@ -125,7 +123,7 @@ enum Kind {
 impl LockTask {
     /// Begins a call.
     #[must_use]
-    pub fn new(request: Request, _: Option<Bug>) -> Self {
+    pub fn new(request: Request) -> Self {
         let kind = match request {
             Request::Lock(lock) => Kind::Contender(Contender::lock(lock)),
             Request::Campaign(campaign) => Kind::Contender(Contender::campaign(campaign)),

@@ -13,7 +13,6 @@
 
 use alloc::collections::VecDeque;
 
-use crate::planted::Bug;
 use crate::types::Ticks;
 
 const HOUR: Ticks = Ticks::from_millis(3_600_000);
@@ -78,7 +77,7 @@ pub struct AutoCompaction {
 impl AutoCompaction {
     /// Creates the state machine for a starting member.
     #[must_use]
-    pub fn new(retention: Retention, _: Option<Bug>) -> Self {
+    pub fn new(retention: Retention) -> Self {
         let (sample_interval, until_sample, period) = match retention {
             Retention::Time(time) => (Ticks((time.min(HOUR).0 / SAMPLES).max(1)), Ticks(0), time),
             Retention::Revisions(_, sample_interval) => {
@@ -166,7 +165,7 @@ mod tests {
     /// Returns a leader's first three compaction attempts, including failed ones: the tick of each,
     /// and the tick at which its target revision was current. The revision at tick `t` is `t + 1`.
     fn compactions(retention: Retention, succeeds: impl Fn(u64) -> bool) -> Vec<(u64, i64)> {
-        let mut machine = AutoCompaction::new(retention, None);
+        let mut machine = AutoCompaction::new(retention);
         let (mut now, mut done) = (0_u64, Vec::new());
         let mut input = CompactionInput::Tick(Ticks(0));
         while done.len() < 3 {
@@ -205,7 +204,7 @@ mod tests {
 
     #[test]
     fn failed_compaction_is_retried_without_new_writes() {
-        let mut machine = AutoCompaction::new(Retention::Revisions(5, Ticks(1)), None);
+        let mut machine = AutoCompaction::new(Retention::Revisions(5, Ticks(1)));
         for done in [false, true] {
             machine.step(CompactionInput::Tick(Ticks(1)));
             let next = machine.step(CompactionInput::Seen { revision: 20, leads: true });
@@ -216,7 +215,7 @@ mod tests {
 
     #[test]
     fn follower_samples_but_does_not_compact() {
-        let mut machine = AutoCompaction::new(Retention::Time(Ticks(10)), None);
+        let mut machine = AutoCompaction::new(Retention::Time(Ticks(10)));
         let mut seen = |revision, leads| {
             let next = machine.step(CompactionInput::Seen { revision, leads });
             machine.step(CompactionInput::Tick(Ticks(1)));

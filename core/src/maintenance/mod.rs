@@ -19,5 +19,3 @@ pub use corruption_check::{
 pub use early_merge::EarlyMerge;
 pub use v2_expiry::V2Expiry;
 pub use write_stall::Unmerged;
-
-pub use crate::compat::renamed::maintenance::*;

@@ -32,7 +32,8 @@ use crate::wal::Write;
 pub struct Consensus {
     member: Member,
     outputs: Vec<Output>,
-    check: Option<DivergenceCheck>,
+    /// Withholds messages that contradict this member's log from Raft, which could panic.
+    check: DivergenceCheck,
 }
 
 /// The outputs of one drain of the consensus actor.
@@ -53,19 +54,11 @@ pub struct Round {
 }
 
 impl Consensus {
-    /// Wraps a member.
+    /// Wraps a member. The driver must check [`Self::divergence`] after each drain.
     #[must_use]
     pub fn new(member: Member) -> Self {
-        Self { member, outputs: Vec::new(), check: None }
-    }
-
-    /// Withholds messages that contradict this member's log from Raft, which could panic. The
-    /// driver must then check [`Self::divergence`] after each drain.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_divergence_check(self) -> Self {
-        let check = DivergenceCheck::new(self.member.raft_node(), self.member.boot);
-        Self { check: Some(check), ..self }
+        let check = DivergenceCheck::new(member.raft_node(), member.boot);
+        Self { member, outputs: Vec::new(), check }
     }
 
     /// Returns why this member's log cannot follow the leader's. The driver must discard the round,
@@ -73,29 +66,27 @@ impl Consensus {
     #[doc(hidden)]
     #[must_use]
     pub fn divergence(&self) -> Option<Contradiction> {
-        self.check.as_ref()?.divergence
+        self.check.divergence
     }
 
     /// Returns a new sign that a peer's log contradicts this member's, for a warning.
     #[doc(hidden)]
     pub fn take_contradiction(&mut self) -> Option<Contradiction> {
-        self.check.as_mut()?.warning.take()
+        self.check.warning.take()
     }
 
     /// Returns what the driver [passes](crate::startup::Admission::set_standing) to the handshake.
     #[doc(hidden)]
     #[must_use]
     pub fn standing(&self) -> Standing {
-        let standing =
-            |check: &DivergenceCheck| check.standing(self.member.raft_node(), self.member.now);
-        self.check.as_ref().map(standing).unwrap_or_default()
+        self.check.standing(self.member.raft_node(), self.member.now)
     }
 
     /// Takes [these peers](crate::startup::Admission::restarted_peers). While the member is starting,
     /// call it before draining any of their messages.
     #[doc(hidden)]
     pub fn set_restarted_peers(&mut self, peers: &BTreeSet<NodeId>) {
-        self.check.iter_mut().for_each(|check| check.restarted_peers.clone_from(peers));
+        self.check.restarted_peers.clone_from(peers);
     }
 
     /// Consumes all inputs, in order, and returns their outputs together.
@@ -104,12 +95,13 @@ impl Consensus {
             if matches!(input, Input::Kept { .. }) {
                 self.member.disks.on_chunk_written();
             }
-            if let (Input::Receive(envelope), Some(check)) = (&input, &mut self.check)
+            if let Input::Receive(envelope) = &input
                 && self.member.listens_to(envelope)
-                && !check.admits(self.member.raft_node(), envelope, self.member.now)
+                && !self.check.admits(self.member.raft_node(), envelope, self.member.now)
             {
-                self.outputs
-                    .extend(check.question.take().map(raft::Output::Send).map(Output::Raft));
+                if let Some(question) = self.check.question.take() {
+                    self.outputs.push(Output::Raft(raft::Output::Send(question)));
+                }
                 continue;
             }
             self.member.handle(input);

@@ -1,6 +1,5 @@
 //! A member's settings, and the timeouts that follow from them.
 
-use crate::planted::Bug;
 use crate::types::{ClusterId, NodeId, Seconds, Ticks};
 
 /// A member's identity, timing and limits.
@@ -32,8 +31,6 @@ pub struct Config {
     pub forwards: usize,
     /// The seed for randomized timeouts.
     pub seed: u64,
-    /// Ignored; see [`mod@crate::planted`].
-    pub planted: Option<Bug>,
 }
 
 pub(crate) fn request_timeout(election: Ticks) -> Ticks {

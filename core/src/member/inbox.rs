@@ -12,7 +12,6 @@
 
 use crate::limits::Load;
 use crate::member::Input;
-use crate::planted::Bug;
 use crate::raft::{Entry, Envelope, LeaseAnswer, LeaseQuestion, Message};
 
 /// The server's inbox limit, which is far above what healthy members have in flight.
@@ -37,7 +36,7 @@ pub struct Dropped {
 impl Inbox {
     /// Creates an empty inbox with a limit of `limit` bytes.
     #[must_use]
-    pub fn new(limit: usize, _: Option<Bug>) -> Self {
+    pub fn new(limit: usize) -> Self {
         Self { limit, waiting: Load::default(), reported: false }
     }
 
@@ -121,7 +120,7 @@ mod tests {
             term: Term(1),
             message: Message::Forward { command: alloc::vec![0; length].into() },
         };
-        let mut inbox = Inbox::new(1000, None);
+        let mut inbox = Inbox::new(1000);
         assert_eq!(inbox.admit(&forward(1 << 20)), Ok(()), "nothing else waits");
         assert_eq!(inbox.admit(&forward(0)), Err(Dropped { news: true }));
         assert_eq!(inbox.admit(&forward(0)), Err(Dropped { news: false }));

@@ -11,7 +11,6 @@
 //! succeeds. It keeps checking the list afterwards, because a delayed proposal from its previous
 //! process can overwrite the new URLs.
 
-use crate::planted::Bug;
 use crate::types::Ticks;
 
 const RETRY_INTERVAL: Ticks = Ticks::from_millis(200);
@@ -61,7 +60,7 @@ enum Stage {
 impl Publish {
     /// Creates the state machine, with no known leader.
     #[must_use]
-    pub const fn new(_: Option<Bug>) -> Self {
+    pub const fn new() -> Self {
         Self { has_leader: false, stage: Stage::Waiting(Ticks(0)) }
     }
 
@@ -109,7 +108,7 @@ mod tests {
 
     #[test]
     fn retries_until_applied_and_republishes_if_overwritten() {
-        let mut publish = Publish::new(None);
+        let mut publish = Publish::new();
         let left = |left| PublishStep::Wait(Some(Ticks(left)));
         for (input, step) in [
             (PublishInput::Tick(Ticks(500)), PublishStep::Wait(None)),

@@ -5,7 +5,6 @@
 //! or the member is killed, the only cost is an election.
 
 use crate::api::Unavailable;
-use crate::planted::Bug;
 use crate::types::Ticks;
 
 /// The timeout for the leadership transfer.
@@ -63,7 +62,7 @@ pub struct Resign {
 impl Resign {
     /// Creates the state machine for a member that is about to stop.
     #[must_use]
-    pub const fn new(_: Option<Bug>) -> Self {
+    pub const fn new() -> Self {
         Self { left: TIMEOUT }
     }
 
@@ -140,7 +139,7 @@ mod tests {
             (ResignInput::Answered(Ok(())), ResignStep::Stop(Resigned::HandedOver)),
             (ResignInput::Tick(Ticks(5)), late),
         ] {
-            let mut resign = Resign::new(None);
+            let mut resign = Resign::new();
             if step == late {
                 resign.step(ResignInput::Tick(Ticks(TIMEOUT.0 - 5)));
             }

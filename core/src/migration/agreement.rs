@@ -48,15 +48,9 @@ pub struct Agreement {
 impl Agreement {
     /// Starts from the durable status.
     #[must_use]
-    pub fn new(own: Status) -> Self {
+    pub fn new(own: Status, scale: TimeoutScale) -> Self {
         let held = own.choice.iter().chain([&own.log]).map(|log| log.owner).collect();
-        Self {
-            own,
-            peers: BTreeMap::new(),
-            held,
-            stalled: Ticks(0),
-            scale: TimeoutScale::default(),
-        }
+        Self { own, peers: BTreeMap::new(), held, stalled: Ticks(0), scale }
     }
 
     /// Returns the durable status, which may be sent to peers.

@@ -78,17 +78,17 @@ impl Participant {
     /// Starts on etcd's files. `own` describes their log, without converted data. `committed` is the
     /// entry at the higher of the WAL's commit index and the database's consistent index.
     #[must_use]
-    pub fn new(own: Status, committed: LogId) -> Self {
+    pub fn new(own: Status, committed: LogId, scale: TimeoutScale) -> Self {
         // A WAL that ends before its database has lost entries that this member acknowledged.
         let phase = if own.log.reaches(committed) { Phase::Starting } else { Phase::Blocked };
-        Self { phase, ..Self::resume(own, committed) }
+        Self { phase, ..Self::resume(own, committed, scale) }
     }
 
     /// Starts from a durable status.
     #[must_use]
-    pub fn resume(own: Status, committed: LogId) -> Self {
+    pub fn resume(own: Status, committed: LogId, scale: TimeoutScale) -> Self {
         Self {
-            agreement: Agreement::new(own),
+            agreement: Agreement::new(own, scale),
             phase: Phase::Reporting,
             committed,
             has_peer_connected: false,
@@ -97,14 +97,6 @@ impl Participant {
             contacted: BTreeSet::new(),
             requests: BTreeMap::new(),
         }
-    }
-
-    /// Lengthens the waits for peers.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
-        self.agreement.scale = scale;
-        self
     }
 
     fn scaled(&self, timeout: Ticks) -> Ticks {
@@ -198,7 +190,7 @@ impl Participant {
     /// Responds to [`Action::Convert`] with the status of the converted data.
     pub fn converted(&mut self, own: Status) {
         // A conversion takes long enough for a fenced peer to return to etcd.
-        self.agreement = Agreement::new(own);
+        self.agreement = Agreement::new(own, self.agreement.scale);
         self.enter(Phase::Reporting);
     }
 

@@ -30,4 +30,3 @@ pub use self::renewals::{Renewals, Renewed};
 pub use self::reopening::{Reopening, StreamEnd};
 pub use self::touched::touched;
 pub use self::watches::{Counts, Limits as WatchLimits, WatchInput, WatchOutput, Watches};
-pub use crate::compat::renamed::proxy::*;

@@ -7,7 +7,6 @@ use quorate_raft::{Limits, RoleKind};
 
 use super::Envelope;
 use crate::entry::{Entry, Group};
-use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::snap::Order;
 use crate::types::{HardState, Index, LeaseCounts, LogId, NodeId, Term, Ticks};
@@ -35,8 +34,6 @@ pub struct Config {
     pub retention: usize,
     /// The seed for randomized timeouts.
     pub seed: u64,
-    /// Ignored. Planted bugs are edits in `sim/bugs/`.
-    pub planted: Option<Bug>,
 }
 
 /// Limits on work in flight and on memory.
@@ -128,7 +125,7 @@ pub struct View {
     pub leader: Option<NodeId>,
     /// Whether this leader is the only voter and has committed an entry of its term. No entry after
     /// `commit` can then be committed elsewhere.
-    pub alone: bool,
+    pub is_sole_voter: bool,
     /// Whether this leader is giving up leadership because its WAL or store has stalled.
     pub is_stalled: bool,
     /// The commit index.

@@ -31,8 +31,6 @@ pub use quorate_raft::{Elections, Progress, RoleKind};
 pub use self::codec::{CodecError, MAX_CHUNK_BYTES};
 pub use self::interface::{Bounds, Config, Output, Start, View};
 pub use self::message::{Envelope, LeaseAnswer, LeaseQuestion, Message};
-#[allow(deprecated)]
-pub use crate::compat::raft::Log;
 pub use crate::entry::Entry;
 use crate::quorum::Configuration;
 use crate::snap::{Chunk, ChunkResult, IncomingId, OutgoingId};
@@ -305,7 +303,7 @@ impl Raft {
             vote: node.voted_for(),
             role: node.role(),
             leader: node.leader_id(),
-            alone: node.can_read_locally(),
+            is_sole_voter: node.can_read_locally(),
             is_stalled: node.is_stalled(),
             commit: log.commit_index(),
             applied: node.last_applied(),

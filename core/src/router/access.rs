@@ -18,6 +18,8 @@ pub struct Access {
     credentials: Option<Credentials>,
     subject: Subject,
     state: State,
+    /// Whether a check has passed, or a command needs none before it is proposed.
+    is_permitted: bool,
 }
 
 /// How recent the store is.
@@ -33,7 +35,7 @@ enum State {
 
 impl Access {
     /// Creates the state for a new call.
-    pub fn new(caller: Caller) -> Self {
+    pub fn new(caller: Caller, auth_enabled: bool) -> Self {
         let credentials = match caller {
             Caller::System | Caller::Health => None,
             Caller::Client { credentials, .. } => Some(credentials),
@@ -51,7 +53,12 @@ impl Access {
             }
             None => Subject::System,
         };
-        Self { credentials, subject, state: State::Local }
+        let is_permitted = match &credentials {
+            None => true,
+            // A simple token must be looked up, because the command names its user.
+            Some(credentials) => !auth_enabled && !matches!(credentials, Credentials::Token(_)),
+        };
+        Self { credentials, subject, state: State::Local, is_permitted }
     }
 
     /// Whether the member itself is the caller.
@@ -59,9 +66,9 @@ impl Access {
         self.credentials.is_none()
     }
 
-    /// Whether the client presented a simple token, which must be looked up.
-    pub fn has_token(&self) -> bool {
-        matches!(self.credentials, Some(Credentials::Token(_)))
+    /// Whether a command or a leadership transfer may go to consensus without a further check.
+    pub fn is_permitted(&self) -> bool {
+        self.is_permitted
     }
 
     /// Whether a read index is needed before the call may be denied.
@@ -89,7 +96,10 @@ impl Access {
     ) -> Result<bool, Refusal> {
         self.identify(lookup_token);
         match store.permit(&self.subject, method, target) {
-            Ok(()) => Ok(true),
+            Ok(()) => {
+                self.is_permitted = true;
+                Ok(true)
+            }
             Err(_) if self.state == State::Local => {
                 self.state = State::NeedsReadIndex;
                 Ok(false)

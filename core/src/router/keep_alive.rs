@@ -18,7 +18,6 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use crate::planted::Bug;
 use crate::types::{LeaseId, LeaseLife};
 
 /// A stream may use the member's remaining request capacity divided by this.
@@ -86,7 +85,7 @@ struct Slot {
 impl KeepAlives {
     /// Creates an idle stream.
     #[must_use]
-    pub fn new(limits: KeepAliveLimits, _: Option<Bug>) -> Self {
+    pub fn new(limits: KeepAliveLimits) -> Self {
         let (waiting, in_flight, responses) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
         Self { limits, slots: BTreeMap::new(), waiting, in_flight, responses }
     }

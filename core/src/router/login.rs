@@ -42,6 +42,6 @@ impl LogIn {
         };
         let token = Bytes::copy_from_slice(&token);
         let change = Some(Change::LogIn(wire::LogIn { user, revision, token }));
-        Stage::Propose(Action::Auth(AuthCommand { change }))
+        Stage::propose(Action::Auth(AuthCommand { change }))
     }
 }

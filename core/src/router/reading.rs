@@ -90,17 +90,6 @@ impl ReadOp {
         }
     }
 
-    /// Estimates the bytes that the unfinished result holds.
-    pub fn memory(&self) -> usize {
-        if let Self::Range(_, Some(cursor)) = self {
-            cursor.memory()
-        } else if let Self::Txn(_, Some(cursor)) = self {
-            cursor.memory()
-        } else {
-            0
-        }
-    }
-
     /// Whether the client has received nothing yet.
     pub fn can_restart(&self) -> bool {
         !matches!(self, Self::Stream(_, Some(cursor)) if cursor.has_sent())
@@ -228,7 +217,7 @@ impl ReadOp {
                 Response::Alarms(AlarmResponse { header, alarms: store.alarms(*kind) })
             }
             Self::Downgrade(request) => match downgrade(store, request)? {
-                Some(change) => return Ok(Some(Stage::Propose(Action::Downgrade(change)))),
+                Some(change) => return Ok(Some(Stage::propose(Action::Downgrade(change)))),
                 None => Response::Applied(Applied::Downgrade(store.downgrade_response())),
             },
             Self::Password(login) => {

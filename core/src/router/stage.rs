@@ -1,14 +1,17 @@
 //! The states of a request in the router, and the initial state for each kind of request.
 //! `route.rs` has the transitions.
 
+use core::mem;
+
 use super::login::LogIn;
+use super::proposal::Proposal;
 use super::reading::ReadOp;
 use super::{Request, Response};
 use crate::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use crate::api::wire::command::Action;
 use crate::api::{Method, Refusal, wire};
 use crate::request::{
-    RequestLimits, TxnKind, check_range, check_streamed_range, check_txn, kept_bytes, txn_kind,
+    RequestLimits, TxnKind, check_range, check_streamed_range, check_txn, txn_kind,
 };
 use crate::store::{Found, PasswordHash, StreamCursor, Target, command_target};
 use crate::types::{LeaseId, NodeId};
@@ -16,11 +19,13 @@ use crate::types::{LeaseId, NodeId};
 #[derive(Debug)]
 pub(super) enum Stage {
     /// This command is to be proposed.
-    Propose(Action),
+    Propose(Proposal),
     /// The command was proposed. A login is kept in case it must be retried.
     Proposed(Option<LogIn>),
     /// The command exceeds the capacity, and a NOSPACE alarm was proposed instead.
     NoSpace,
+    /// A sole voter checks whether it can serve the read without a read index.
+    SoleVoterRead(ReadOp),
     /// The read waits for a read index.
     ReadIndex(ReadOp),
     /// The leader must renew a lease. The response carries this revision, read before the request,
@@ -36,7 +41,10 @@ pub(super) enum Stage {
     Send(Found, RangeRequest, StreamCursor),
     /// Check the password against this hash, which is `None` for an unknown user.
     Verify(LogIn, Option<PasswordHash>),
+    /// The response is ready.
     Done(Response),
+    /// The call has failed, or the driver has taken its response.
+    Finished,
 }
 
 impl Stage {
@@ -53,21 +61,21 @@ impl Stage {
                 read_stage(ReadOp::Stream(range, None), serializable)
             }
             Request::Txn(txn) => match txn_kind(&txn) {
-                TxnKind::Write => Self::Propose(Action::Txn(txn)),
+                TxnKind::Write => Self::Propose(Proposal::of_puts(Action::Txn(txn), limits)),
                 kind @ (TxnKind::LinearizableRead | TxnKind::SerializableRead) => {
                     check_txn(&txn, limits.txn_ops)?;
                     let serializable = kind == TxnKind::SerializableRead;
                     read_stage(ReadOp::Txn(txn, None), serializable)
                 }
             },
-            Request::Put(put) => Self::Propose(Action::Put(put)),
-            Request::DeleteRange(delete) => Self::Propose(Action::DeleteRange(delete)),
-            Request::Compact(compact) => Self::Propose(Action::Compact(compact)),
-            Request::LeaseGrant(grant) => Self::Propose(Action::LeaseGrant(grant)),
-            Request::LeaseRevoke(revoke) => Self::Propose(Action::LeaseRevoke(revoke)),
-            Request::Auth(command) => Self::Propose(Action::Auth(command)),
+            Request::Put(put) => Self::Propose(Proposal::of_puts(Action::Put(put), limits)),
+            Request::DeleteRange(delete) => Self::propose(Action::DeleteRange(delete)),
+            Request::Compact(compact) => Self::propose(Action::Compact(compact)),
+            Request::LeaseGrant(grant) => Self::propose(Action::LeaseGrant(grant)),
+            Request::LeaseRevoke(revoke) => Self::propose(Action::LeaseRevoke(revoke)),
+            Request::Auth(command) => Self::propose(Action::Auth(command)),
             Request::Publish(name, client_urls) => {
-                Self::Propose(Action::Publish(wire::Publish { id: 0, name, client_urls }))
+                Self::propose(Action::Publish(wire::Publish { id: 0, name, client_urls }))
             }
             Request::KeepAlive(lease) => Self::Read(ReadOp::Renewal(lease)),
             Request::TimeToLive(ask) => Self::TimeToLive(ask),
@@ -77,8 +85,8 @@ impl Stage {
             Request::Hash => Self::Read(ReadOp::Hash(None)),
             Request::HashKv(revision) => Self::Read(ReadOp::HashKv(revision, None)),
             Request::Alarms(kind) => Self::ReadIndex(ReadOp::Alarms(kind)),
-            Request::Alarm(request) => Self::Propose(Action::Alarm(request)),
-            Request::ChangeMembers(change) => Self::Propose(Action::MemberChange(change)),
+            Request::Alarm(request) => Self::propose(Action::Alarm(request)),
+            Request::ChangeMembers(change) => Self::propose(Action::MemberChange(change)),
             Request::Downgrade(ask) => Self::ReadIndex(ReadOp::Downgrade(ask)),
             Request::MoveLeader(target) => Self::Transfer(Some(target)),
             Request::Resign => Self::Transfer(None),
@@ -93,7 +101,7 @@ impl Stage {
             Request::User(name) => Self::ReadIndex(ReadOp::User(name)),
             Request::Roles => Self::ReadIndex(ReadOp::Roles),
             Request::Role(name) => Self::ReadIndex(ReadOp::Role(name)),
-            Request::V2Change(change) => Self::Propose(Action::V2Change(change)),
+            Request::V2Change(change) => Self::propose(Action::V2Change(change)),
             Request::V2Get(get) => {
                 let serializable = get.serializable;
                 read_stage(ReadOp::V2Key(get), serializable)
@@ -102,30 +110,33 @@ impl Stage {
         })
     }
 
-    /// Whether the command has a put with `ignore_value`. False for an invalid transaction, which
-    /// must fail validation instead of raising an alarm.
-    pub fn keeps_values(&self, limits: RequestLimits) -> bool {
-        let Self::Propose(action) = self else { return false };
-        let is_invalid =
-            || matches!(action, Action::Txn(txn) if check_txn(txn, limits.txn_ops).is_err());
-        kept_bytes(action, |_| 1) > 0 && !is_invalid()
+    /// Returns the stage of a command without puts.
+    pub fn propose(action: Action) -> Self {
+        Self::Propose(Proposal::new(action))
+    }
+
+    /// Moves the stage out, for a transition that consumes it.
+    pub fn take(&mut self) -> Self {
+        mem::replace(self, Self::Finished)
     }
 
     /// Returns the method and target to authorize, or `None` if this stage does not access the
     /// store.
     pub fn target(&self) -> Option<(Method, Target<'_>)> {
         match self {
-            Self::Propose(action) => command_target(action),
+            Self::Propose(proposal) => command_target(&proposal.action),
             Self::Transfer(_) => Some((Method::MoveLeader, Target::Nothing)),
             Self::Read(read) => Some(read.target()),
             Self::Proposed(_)
             | Self::NoSpace
+            | Self::SoleVoterRead(_)
             | Self::ReadIndex(_)
             | Self::Renew(..)
             | Self::TimeToLive(_)
             | Self::Send(..)
             | Self::Verify(..)
-            | Self::Done(_) => None,
+            | Self::Done(_)
+            | Self::Finished => None,
         }
     }
 }

@@ -26,7 +26,6 @@ use super::{
     Roster, Standing, Start, Started, Status, Verdict, force, members,
 };
 use crate::link::TimeoutScale;
-use crate::planted::Bug;
 use crate::quorum::majority;
 use crate::store::Store;
 use crate::types::{NodeId, Term, Ticks};
@@ -93,27 +92,28 @@ pub struct Admission {
 impl Admission {
     /// Creates the admission state of a member that the planner has started.
     #[must_use]
-    pub fn new(started: &Started, _: Option<Bug>) -> Self {
+    pub fn new(started: &Started, scale: TimeoutScale) -> Self {
         let identity = started.wal.identity;
         let members: BTreeSet<NodeId> = started.members.iter().map(|it| NodeId(it.id)).collect();
         let former_voters = members::sole_voter(&started.store, &started.wal);
         let former_voters = former_voters.filter(|_| !started.lacks_store);
+        let listen = scale.ticks(LISTEN);
         let (state, newcomer) = if former_voters.is_some() {
-            (AdmissionState::Listening(LISTEN), None)
+            (AdmissionState::Listening(listen), None)
         } else if started.roster.has_joined() {
             (AdmissionState::Admitted, None)
         } else if let Some(voters) = &started.voters {
-            let mut newcomer = Newcomer::added();
+            let mut newcomer = Newcomer::added(scale);
             newcomer.step(Input::Voters(voters.clone()), &mut Vec::new());
             (AdmissionState::Joining, Some(newcomer))
         } else {
             let peers = members.iter().copied().filter(|peer| *peer != identity.member);
-            (AdmissionState::Joining, Some(Newcomer::new(peers)))
+            (AdmissionState::Joining, Some(Newcomer::new(peers, scale)))
         };
         Self {
             identity,
             state,
-            listen: LISTEN,
+            listen,
             roster: started.roster.clone(),
             saved: started.roster.clone(),
             newcomer,
@@ -127,18 +127,6 @@ impl Admission {
             unmet: started.roster.others.iter().map(|(peer, known)| (*peer, known.start)).collect(),
             restarted_peers: BTreeSet::new(),
         }
-    }
-
-    /// Lengthens the waits for peers.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
-        self.listen = scale.ticks(LISTEN);
-        if let AdmissionState::Listening(left) = &mut self.state {
-            *left = self.listen;
-        }
-        self.newcomer.iter_mut().for_each(|newcomer| newcomer.set_timeouts(scale));
-        self
     }
 
     /// Updates what consensus has shown. Call it before each step of a handshake.
@@ -277,14 +265,16 @@ impl Admission {
         self.roster.meet(from, Status::default()).map(drop)
     }
 
-    /// Builds this member's half of a handshake with `peer`.
+    /// Builds this member's half of a handshake with `peer`. `connected` is the process of that peer
+    /// to which it [has a connection](PeerProcesses::connected).
     #[must_use]
-    pub fn hello(&self, peer: NodeId, store: &Store) -> Hello {
+    pub fn hello(&self, peer: NodeId, store: &Store, connected: Option<Start>) -> Hello {
         let removed = store.has_removed(peer);
         let was_voter = self.former_voters.as_ref().is_some_and(|former| former.contains(&peer));
+        let known = self.roster.others.get(&peer).copied();
         let evidence = Evidence {
-            known: self.roster.others.get(&peer).copied(),
-            connected: false,
+            known,
+            connected: known.is_some_and(|known| Some(known.start) == connected),
             published: store.has_published(peer),
             removed,
             sole_voter: self.is_sole_voter(store) && !was_voter && !removed,
@@ -302,7 +292,7 @@ impl Admission {
             return Err(HandshakeError::Stale(rejection.reason));
         }
         let peer = theirs.from.member;
-        let ours = self.hello(peer, store);
+        let ours = self.hello(peer, store, None);
         let outcome = if theirs.to == self.identity && peer != self.identity.member {
             self.compare(&ours, theirs, store)
         } else {

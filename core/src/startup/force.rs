@@ -16,7 +16,7 @@ use super::report::Notice;
 use crate::api::etcdserverpb::Member;
 use crate::entry::Entry;
 use crate::request;
-use crate::store::{Image, Store};
+use crate::store::{FULL_BATCH_BYTES, Image, Store};
 use crate::types::{Index, NodeId};
 use crate::wal::Recovered;
 
@@ -60,7 +60,7 @@ pub(super) fn complete(
     };
     let entries = unapplied(store, &wal.entries);
     let Some(last) = entries.iter().rposition(forces) else { return false };
-    let mut image = Image::new(None);
+    let mut image = Image::new(FULL_BATCH_BYTES);
     for entry in &entries[..=last] {
         if forces(entry) {
             let others = store.members().iter().filter(|member| member.id != own);

@@ -15,7 +15,7 @@
 
 use alloc::collections::BTreeSet;
 
-use super::{Introduction, Known, PeerProcesses, Refusal, Standing, Status};
+use super::{Introduction, Known, Refusal, Standing, Status};
 use crate::types::NodeId;
 use crate::wal::Identity;
 
@@ -79,14 +79,6 @@ impl Hello {
     #[must_use]
     pub fn new(to: Identity, from: Introduction, evidence: Evidence) -> Self {
         Self { to, from, evidence }
-    }
-
-    /// Adds whether the sender is connected to the process that it has recorded for the recipient.
-    #[must_use]
-    pub fn with_connection(mut self, processes: &PeerProcesses) -> Self {
-        let connected = processes.connected(self.to.member);
-        self.evidence.connected = self.evidence.known.is_some_and(|it| Some(it.start) == connected);
-        self
     }
 
     /// Returns the sender's objection, if any, to the sender of `other`, its intended recipient.

@@ -77,8 +77,6 @@ pub(crate) use standing::PROOF_TIMEOUTS;
 #[doc(hidden)]
 pub use standing::{Leadership, Standing};
 
-pub use crate::compat::renamed::startup::*;
-
 /// The random ID that a data directory gets when it is created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Incarnation(pub u64);

@@ -22,8 +22,9 @@ use crate::types::{NodeId, Ticks};
 
 /// The delay between a response and the next request to the same peer.
 const RETRY_INTERVAL: Ticks = Ticks(20);
-/// The timeout for a join request.
-const TIMEOUT: Ticks = Ticks(100);
+/// The timeout for a join request. It allows for the three round trips of a request over TLS, each of
+/// half an election timeout.
+const TIMEOUT: Ticks = Ticks(200);
 
 /// The join state of a member that may not vote yet.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
@@ -119,11 +120,16 @@ impl Newcomer {
     /// Creates the state of an initial member. The first tick sends the requests. Without peers,
     /// the verdict is immediate.
     #[must_use]
-    pub fn new(peers: impl IntoIterator<Item = NodeId>) -> Self {
+    pub fn new(peers: impl IntoIterator<Item = NodeId>, scale: TimeoutScale) -> Self {
         let peers: BTreeMap<_, _> = peers.into_iter().map(|id| (id, NEW_PEER)).collect();
         let quorum = majority(peers.len() + 1);
-        let mut newcomer =
-            Self { peers, quorum, may_bootstrap: true, timeout: TIMEOUT, verdict: None };
+        let mut newcomer = Self {
+            peers,
+            quorum,
+            may_bootstrap: true,
+            timeout: scale.ticks(TIMEOUT),
+            verdict: None,
+        };
         newcomer.verdict = newcomer.decide();
         newcomer
     }
@@ -131,19 +137,14 @@ impl Newcomer {
     /// Creates the state of a member that was added to a running cluster. It waits for
     /// [`Input::Voters`].
     #[must_use]
-    pub fn added() -> Self {
+    pub fn added(scale: TimeoutScale) -> Self {
         Self {
             peers: BTreeMap::new(),
             quorum: 1,
             may_bootstrap: false,
-            timeout: TIMEOUT,
+            timeout: scale.ticks(TIMEOUT),
             verdict: None,
         }
-    }
-
-    /// Allows for the three round trips of a request over TLS, each of half an election timeout.
-    pub(super) fn set_timeouts(&mut self, scale: TimeoutScale) {
-        self.timeout = scale.ticks(Ticks(2 * TIMEOUT.0));
     }
 
     /// Returns the verdict, if one has been reached.

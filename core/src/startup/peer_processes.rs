@@ -79,23 +79,15 @@ enum Probe {
 impl PeerProcesses {
     /// Creates the state of a member that has not dialed its peers yet.
     #[must_use]
-    pub fn new(started: &Started) -> Self {
+    pub fn new(started: &Started, scale: TimeoutScale) -> Self {
         Self {
             peers: started
                 .members
                 .iter()
                 .map(|member| (NodeId(member.id), Peer::default()))
                 .collect(),
-            scale: TimeoutScale::default(),
+            scale,
         }
-    }
-
-    /// Lengthens the waits for peers.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_timeouts(mut self, scale: TimeoutScale) -> Self {
-        self.scale = scale;
-        self
     }
 
     /// Advances the time of one peer.

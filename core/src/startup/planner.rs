@@ -158,21 +158,10 @@ impl Planner {
         Self { options, incarnation, token, phase, markers, resumed: None, cluster: None, ops }
     }
 
-    /// Decides the next step. `is_advertised` returns whether a member has the peer URLs that the
-    /// flags advertise.
-    pub fn step(
-        &mut self,
-        dir: &mut impl Directory,
-        is_advertised: impl Fn(&Member) -> bool,
-    ) -> Result<Step, StartError> {
-        self.step_matching(dir, |members| {
-            members.iter().filter(|it| is_advertised(it)).map(|it| NodeId(it.id)).collect()
-        })
-    }
-
-    /// Like [`Self::step`]. `advertised` returns the members of a list that match those URLs best.
+    /// Decides the next step. `advertised` returns the members of a list that best match the peer
+    /// URLs that the flags advertise.
     #[doc(hidden)]
-    pub fn step_matching(
+    pub fn step(
         &mut self,
         dir: &mut impl Directory,
         advertised: impl Fn(&[Member]) -> Vec<NodeId>,
@@ -205,7 +194,7 @@ impl Planner {
         let entry =
             Entry { index: Index(1), term: Term(1), command: request::bootstrap_command(members) };
         let mut ops = Vec::new();
-        Wal::create(identity, self.options.layout, entry, &mut ops);
+        Wal::create(identity, entry, &mut ops);
         self.report(Notice::Bootstrapping);
         self.write_wal(ops);
     }
@@ -273,7 +262,7 @@ impl Planner {
             return Ok((Phase::ReadWal, Some(Step::FindCluster { own: None, corruption: None })));
         };
         let mut ops = Vec::new();
-        Wal::create_empty(identity, self.options.layout, &mut ops);
+        Wal::create_empty(identity, &mut ops);
         self.report(Notice::Joining(identity.member));
         self.write_wal(ops);
         Ok((Phase::ReadWal, None))

@@ -16,7 +16,6 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::{Incarnation, Start};
-use crate::planted::Bug;
 use crate::types::NodeId;
 
 /// The contents of a data directory's identity file.
@@ -84,8 +83,6 @@ pub struct Status {
     pub published: bool,
     /// Whether the requester was removed from the cluster.
     pub removed: bool,
-    /// Ignored; see [`mod@crate::planted`].
-    pub planted: Option<Bug>,
 }
 
 /// Why a member must not take part with a directory.

@@ -29,7 +29,7 @@ pub(super) fn plan(
         Err(BackendError::Corrupt(_)) => (LogId::default(), false),
         Err(error @ BackendError::Io(_)) => return Err(error.in_backend(&dir.backend_path())),
     };
-    let repair = wal::plan_repair(dir.disk(Area::Wal), options.layout, stored, &corruption)
+    let repair = wal::plan_repair(dir.disk(Area::Wal), stored, &corruption)
         .map_err(|corruption| StartError::of_wal(corruption, &path))?;
     if repair.lost.is_some() && !lists_peers && !options.names_peers {
         return Err(StartError::of_wal(corruption, &path));

@@ -18,7 +18,7 @@
 
 use alloc::vec::Vec;
 use core::mem;
-use core::task::{Poll, ready};
+use core::task::Poll;
 
 use prost::Message;
 
@@ -35,7 +35,6 @@ use crate::api::etcdserverpb::{LeaseRevokeRequest, PutRequest};
 use crate::api::wire::command::Action;
 use crate::api::wire::{Caller, Command, LeaseEnd};
 use crate::api::{Refusal, Response, Subject, Unavailable};
-use crate::compat::eager;
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::request::{RequestOutcome, check, requester};
@@ -76,10 +75,18 @@ impl Started {
 }
 
 impl Store {
+    /// Applies whole entries and loads all values of their results, as tests and offline tools need.
+    /// A member uses an [`Applier`].
+    pub fn apply(&mut self, entries: &[Entry]) -> Effects {
+        let mut step = Applier::new(Values::default()).step(self, entries, |_| true, |_, _| {});
+        step.load_omitted(self);
+        step.effects
+    }
+
     /// Applies an entry that no client or watcher waits for. Its events lack evicted values.
     pub fn replay(&mut self, entry: &Entry) -> Effects {
         let mut applier = Applier::new(Values::default());
-        (applier.event_bytes, applier.inline_bytes) = (0, Some(usize::MAX));
+        applier.has_watchers = false;
         applier.step(self, core::slice::from_ref(entry), |_| false, |_, _| {}).effects
     }
 
@@ -130,11 +137,10 @@ impl Store {
             reads_ranges: is_awaited,
             reads_previous: is_awaited || self.keyspace.cached_bytes().is_none(),
             response: Some(limits.response_bytes),
-            events: limits.event_bytes,
+            has_watchers: limits.has_watchers,
             has_previous: true,
-            is_eager: limits.inline_bytes.is_none(),
-            inline_response: limits.inline_bytes.unwrap_or(usize::MAX),
-            inline_events: limits.inline_bytes.unwrap_or(usize::MAX),
+            inline_response: limits.inline_bytes,
+            inline_events: limits.inline_bytes,
             omitted_pairs: OmittedPairs::default(),
             omitted_previous: OmittedPrevious::default(),
         };
@@ -162,17 +168,9 @@ impl Store {
             Task::Txn(txn) => writer.txn(txn, cx),
             Task::Revoke(revoke) => writer.lease_revoke(*revoke, cx),
             Task::Expire(end) => writer.lease_expire(*end, cx).map(|()| Ok(Response::Done)),
-            Task::Done(outcome) => match outcome.take() {
-                Some(outcome) => Poll::Ready(outcome),
-                None => return Poll::Ready(None),
-            },
+            Task::Done(outcome) => return Poll::Ready(outcome.take()),
         };
-        let mut outcome = ready!(outcome);
-        if cx.allowance.is_eager && eager::complete(self, &mut outcome, cx).is_pending() {
-            *task = Task::Done(Some(outcome));
-            return Poll::Pending;
-        }
-        Poll::Ready(Some(outcome))
+        outcome.map(Some)
     }
 
     /// Makes an entry visible. Its rows and events in `effects` begin at the given positions.

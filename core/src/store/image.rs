@@ -15,7 +15,6 @@ use alloc::vec::Vec;
 use super::Store;
 use super::rows::{Position, Row};
 use crate::entry::Entry;
-use crate::planted::Bug;
 use crate::types::LogId;
 
 /// The lower bound on the row count of a full batch. Rows are limited as well as bytes, because
@@ -28,7 +27,7 @@ const MAX_BATCH_ROWS: usize = 25_000;
 /// ones, because merging a batch takes longer there.
 const BATCH_DIVISOR: u64 = 16;
 /// The size of a full batch. The Raft log may keep its commands in memory until it is written.
-const FULL_BYTES: usize = 32 << 20;
+pub const FULL_BATCH_BYTES: usize = 32 << 20;
 
 /// A write buffer of applied rows that have not been passed to the backend yet.
 #[derive(Debug)]
@@ -61,16 +60,10 @@ pub struct Batch {
 }
 
 impl Image {
-    /// Creates an empty buffer.
-    #[must_use]
-    pub fn new(_: Option<Bug>) -> Self {
-        Self::of_size(FULL_BYTES)
-    }
-
     /// Creates an empty buffer whose batches are full at `full_bytes`.
     #[doc(hidden)]
     #[must_use]
-    pub fn of_size(full_bytes: usize) -> Self {
+    pub fn new(full_bytes: usize) -> Self {
         let full_rows = MIN_BATCH_ROWS;
         Self { rows: Vec::new(), bytes: 0, command_bytes: 0, full_rows, full_bytes, last: None }
     }

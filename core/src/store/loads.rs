@@ -102,14 +102,14 @@ impl<T> LoadQueue<T> {
 pub struct CacheBypass(AtomicU8);
 
 impl CacheBypass {
-    /// Like [`Self::offer`], but values that are expensive to read again never bypass the cache.
-    pub fn offer_values(&self, values: &Values, admit: impl FnOnce() -> Option<bool>) {
-        if values.costly().is_empty() { self.offer(admit) } else { _ = admit() }
-    }
-
-    /// Calls `admit` for a finished load, unless that load bypasses the cache. `admit` returns the
-    /// result of [`Store::cache`](super::Store::cache), or `None` if the store is locked.
-    pub fn offer(&self, admit: impl FnOnce() -> Option<bool>) {
+    /// Calls `admit` for a finished load, unless that load bypasses the cache. Values that are
+    /// expensive to read again never do. `admit` returns the result of
+    /// [`Store::cache`](super::Store::cache), or `None` if the store is locked.
+    pub fn offer(&self, values: &Values, admit: impl FnOnce() -> Option<bool>) {
+        if !values.costly().is_empty() {
+            admit();
+            return;
+        }
         let bypasses = self.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
         if !bypasses && admit() == Some(true) {
             self.0.store(BYPASSES, Relaxed);

@@ -72,7 +72,7 @@ pub use self::cluster::MemberRole;
 pub use self::compact::Swept;
 pub use self::effects::{Effects, Fact};
 pub use self::held::Held;
-pub use self::image::{Batch, Image};
+pub use self::image::{Batch, FULL_BATCH_BYTES, Image};
 pub use self::inline_apply::can_apply_inline;
 pub use self::lease::Span;
 pub use self::load::Loader;
@@ -80,7 +80,7 @@ pub use self::loads::{CacheBypass, LoadQueue, QueuedLoad};
 pub use self::mvcc::{
     Archive, Cursor, Detail, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind,
     KvHash, LazyMessage, Left, PIECE_BYTES, Pin, Recent, Record, Revision, Step, StreamCursor,
-    StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written,
+    StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written, blocking,
 };
 pub(crate) use self::mvcc::{KeySpace, Reference, Scope, Selection, sending_memory};
 #[doc(hidden)]
@@ -94,7 +94,6 @@ pub use self::snapshot_file::SnapshotFile;
 pub use self::steps::{AppliedStep, Applier};
 pub use self::usage::{Usage, UsageEntry, UsageOrder, UsageQuery, UsageReport, UsageScan};
 pub use self::v2::V2Limits;
-pub(crate) use self::write::Context;
 pub use crate::api::v2_path;
 
 use self::alarms::Alarms;
@@ -106,7 +105,6 @@ use self::v2::V2Keys;
 use self::versions::Version;
 use crate::api::etcdserverpb::{AlarmMember, AlarmType, Member, ResponseHeader};
 use crate::api::{Method, Refusal, Subject, Unavailable, short_header};
-pub use crate::compat::renamed::store::*;
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;

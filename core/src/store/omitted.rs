@@ -183,11 +183,6 @@ impl OmittedPrevious {
         }
     }
 
-    /// Returns the revision of each change, with its previous key-value.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Revision, Reference)> {
-        self.values.iter().copied()
-    }
-
     pub(crate) fn push(&mut self, change: Revision, previous: Reference) {
         self.values.push((change, previous));
     }

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use crc32c::crc32c_append;
 
 use super::load::Loader;
-use super::mvcc::{Revision, Scope, Stored, Values, blocking};
+use super::mvcc::{Revision, Scope, Stored, Values};
 use super::rows::{Damage, Position, Row};
 use super::{Pin, Store, rows};
 use crate::snap::Chunk;
@@ -112,19 +112,9 @@ impl Capture {
         self.offset
     }
 
-    /// Encodes the next chunk, with at most `budget` bytes of rows, but at least one row. `store`
-    /// is the current state of the captured store.
-    pub fn next(&mut self, store: &Store, budget: usize) -> Chunk {
-        blocking(|values| self.next_with(store, budget, values))
-    }
-
-    /// Like [`Self::next`], but returns nothing if `values` must be loaded first.
-    pub(crate) fn next_with(
-        &mut self,
-        store: &Store,
-        budget: usize,
-        values: &mut Values,
-    ) -> Poll<Chunk> {
+    /// Encodes the next chunk, unless `values` must be loaded first. It has at most `budget` bytes of
+    /// rows, but at least one row. `store` is the current state of the captured store.
+    pub fn next(&mut self, store: &Store, budget: usize, values: &mut Values) -> Poll<Chunk> {
         assert!(store.applied.index >= self.id().index, "the store is older than its capture");
         if let Some(from) = self.next {
             let records = store.keyspace.records_for(&self.pin, from);

@@ -23,6 +23,7 @@ use super::lease::Detached;
 use super::write::{Allowance, Context};
 use super::{OmittedPairs, OmittedPrevious, Operation, Store, Values};
 use crate::entry::Entry;
+use crate::request::RequestOutcome;
 use crate::types::RequestId;
 
 /// Applies entries to one store, in steps.
@@ -33,11 +34,11 @@ pub struct Applier {
     pub budget: usize,
     /// The maximum size of a response. A request that exceeds it takes effect, but returns an error.
     pub response_bytes: usize,
-    /// 0 without watchers. Without `inline_bytes`, the bytes that an entry loads for its events.
-    pub event_bytes: usize,
-    /// If this is set, an entry loads no value for its events or its response. Each of them holds
-    /// up to this many bytes of cached values, and omits the others (see [`AppliedStep`]).
-    pub inline_bytes: Option<usize>,
+    /// Whether events need their previous values.
+    pub has_watchers: bool,
+    /// An entry loads no value for its events or its response. Each of them holds up to this many
+    /// bytes of cached values, and omits the others (see [`AppliedStep`]).
+    pub inline_bytes: usize,
     /// Whether to fill [`AppliedStep::states`].
     pub reports_states: bool,
     values: Values,
@@ -55,9 +56,9 @@ pub struct AppliedStep {
     /// Whether some event lacks its previous value. Watchers must then read these events from the
     /// store instead, so [close](crate::watch::Backlog::close) their backlog.
     pub lacks_previous: bool,
-    /// The key-values that responses omit, with [`Applier::inline_bytes`].
+    /// The key-values that responses omit.
     pub omitted_pairs: Vec<(RequestId, OmittedPairs)>,
-    /// The previous key-values that events omit, with [`Applier::inline_bytes`].
+    /// The previous key-values that events omit.
     pub omitted_previous: OmittedPrevious,
     /// The revision and the state hash after each entry, with [`Applier::reports_states`].
     pub states: Vec<(i64, u64)>,
@@ -68,12 +69,11 @@ impl Applier {
     /// Creates an applier that reads through `values`, and is limited only by gRPC's message size.
     #[must_use]
     pub fn new(values: Values) -> Self {
-        let (budget, response_bytes, event_bytes) = (usize::MAX, i32::MAX as usize, usize::MAX);
         Self {
-            budget,
-            response_bytes,
-            event_bytes,
-            inline_bytes: None,
+            budget: usize::MAX,
+            response_bytes: i32::MAX as usize,
+            has_watchers: true,
+            inline_bytes: usize::MAX,
             reports_states: false,
             values,
             suspended: None,
@@ -162,6 +162,19 @@ impl Applier {
 }
 
 impl AppliedStep {
+    /// Puts the omitted values into the responses and events, blocking on the backend. `store` must
+    /// be the one that took this step.
+    pub fn load_omitted(&mut self, store: &Store) {
+        for (id, pairs) in mem::take(&mut self.omitted_pairs) {
+            let result = self.effects.answers.iter_mut().find(|(other, _)| *other == id);
+            if let Some((_, RequestOutcome::Applied(Ok(response)))) = result {
+                let message = pairs.into_message(response).read_all(store).expect("it is pinned");
+                *response = OmittedPairs::decode(response, message);
+            }
+        }
+        mem::take(&mut self.omitted_previous).restore(&mut self.effects.events, store);
+    }
+
     /// Pins the omitted values of an entry, before a later one can compact them.
     fn add_omitted(&mut self, entry: Started, store: &Store) {
         let Allowance { response, mut omitted_pairs, mut omitted_previous, .. } = entry.allowance;

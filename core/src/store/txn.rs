@@ -34,7 +34,6 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::mvccpb::KeyValue;
 use crate::api::{Refusal, Response};
-use crate::compat::eager;
 use crate::feature::FeatureLevel;
 use crate::request::txn_level;
 
@@ -172,7 +171,6 @@ impl Writer<'_> {
             let response = Some(ready!(self.run_operation(operation, cx)));
             branch.responses.push(ResponseOp { response });
         }
-        ready!(eager::fetch_omitted(self.space, cx));
         Poll::Ready(TxnResponse {
             // As in etcd, a nested response has an empty header, not none (TX-10).
             header: Some(Default::default()),

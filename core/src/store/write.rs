@@ -56,12 +56,10 @@ pub struct Allowance {
     pub reads_previous: bool,
     /// The bytes that the response may still take, or `None` once it is too large.
     pub response: Option<usize>,
-    /// See [`Applier::event_bytes`](super::Applier::event_bytes).
-    pub events: usize,
+    /// Whether events need their previous values.
+    pub has_watchers: bool,
     /// Whether every event so far has its previous value.
     pub has_previous: bool,
-    /// Whether the entry loads what it has omitted before it finishes (`compat/eager.rs`).
-    pub is_eager: bool,
     /// The bytes of cached values that the response and the events may still hold.
     pub inline_response: usize,
     pub inline_events: usize,
@@ -129,7 +127,7 @@ impl Allowance {
     fn previous_for_event(&mut self, change: &mut Written, replaced: Option<Reference>) {
         let Some((record, replaced)) = change.previous.as_ref().zip(replaced) else { return };
         let is_whole = replaced.is_whole(record);
-        if self.events == 0 {
+        if !self.has_watchers {
             self.has_previous &= is_whole;
         } else if !(is_whole && take(&mut self.inline_events, replaced)) {
             self.omitted_previous.push(change.at, replaced);

@@ -60,7 +60,6 @@ use core::fmt;
 use bytes::Bytes;
 
 use crate::entry::{Entry, write_span};
-use crate::planted::Bug;
 use crate::types::{ClusterId, HardState, Index, LogId, NodeId, Term};
 
 pub use corruption::{Damage, Flaw};
@@ -70,8 +69,6 @@ pub use preallocate::{Preallocated, Preallocation};
 pub use recover::{owner, recover};
 pub use repair::{RepairPlan, plan_repair};
 pub use sector::SECTOR;
-
-pub use crate::compat::renamed::wal::*;
 
 /// State that Raft needs persisted. Writes are executed in order.
 #[derive(Clone, PartialEq, Debug)]
@@ -171,8 +168,6 @@ pub struct Identity {
 pub struct Layout {
     /// Size of a segment in bytes; a larger batch gets a larger segment of its own.
     pub segment_size: u64,
-    /// Ignored; see [`mod@crate::planted`].
-    pub planted: Option<Bug>,
 }
 
 /// The result of recovery.

@@ -96,37 +96,31 @@ pub(super) struct ResumeState {
 impl Wal {
     /// Plans a new WAL with the bootstrap entry, in a directory where [`super::recover()`] found
     /// none. A crash leaves either no WAL or a complete one.
-    pub fn create(identity: Identity, layout: Layout, bootstrap: Entry, out: &mut Vec<FileOp>) {
+    pub fn create(identity: Identity, bootstrap: Entry, out: &mut Vec<FileOp>) {
         let first = LogId { index: Index(1), term: Term(1) };
         assert!(bootstrap.id() == first, "the bootstrap entry must be {first}, not {bootstrap}");
         let hard = HardState { term: first.term, vote: None };
         let write = Write { number: 1, hard, entries: vec![bootstrap], discard: None };
-        Self::begin(identity, layout, 0, write, out);
+        Self::begin(identity, 0, write, out);
     }
 
     /// Like [`Self::create`], but starts after `base`, which the store already covers.
-    pub fn create_behind(identity: Identity, layout: Layout, base: LogId, out: &mut Vec<FileOp>) {
+    pub fn create_behind(identity: Identity, base: LogId, out: &mut Vec<FileOp>) {
         let hard = HardState { term: base.term, vote: None };
         let write = Write { number: 1, hard, entries: Vec::new(), discard: Some(base) };
-        Self::begin(identity, layout, 0, write, out);
+        Self::begin(identity, 0, write, out);
     }
 
     /// Like [`Self::create`], but with no entries, for a member that joins a running cluster.
-    pub fn create_empty(identity: Identity, layout: Layout, out: &mut Vec<FileOp>) {
+    pub fn create_empty(identity: Identity, out: &mut Vec<FileOp>) {
         let hard = HardState::default();
         let write = Write { number: 1, hard, entries: Vec::new(), discard: None };
-        Self::begin(identity, layout, 0, write, out);
+        Self::begin(identity, 0, write, out);
     }
 
     /// Plans a new WAL that starts with `write`. `newest` is the last sequence number of the
     /// corrupt WAL that it replaces, or 0.
-    pub(super) fn begin(
-        identity: Identity,
-        layout: Layout,
-        newest: u64,
-        write: Write,
-        out: &mut Vec<FileOp>,
-    ) {
+    pub(super) fn begin(identity: Identity, newest: u64, write: Write, out: &mut Vec<FileOp>) {
         let empty = ResumeState {
             identity,
             hard: HardState::default(),
@@ -138,7 +132,7 @@ impl Wal {
         };
         // Recovery reads the new WAL and builds its own planner, so this one is dropped. A minimal
         // segment keeps bootstrap fast.
-        let layout = Layout { segment_size: 0, ..layout };
+        let layout = Layout { segment_size: 0 };
         let _ = Self { sequence: newest, ..Self::resume(layout, empty) }.plan(&[write], out);
     }
 

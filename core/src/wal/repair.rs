@@ -25,7 +25,7 @@ use super::plan::Wal;
 use super::recover::Files;
 use super::repair_marker::{self, RepairMarker};
 use super::salvage::Salvaged;
-use super::{FileOp, Identity, Layout, ReadDisk, Write};
+use super::{FileOp, Identity, ReadDisk, Write};
 use crate::entry::Entry;
 use crate::types::{HardState, LogId};
 
@@ -47,7 +47,6 @@ pub struct RepairPlan {
 /// store, or 0@0 if the store is lost too. Fails unless the latest durable state is known.
 pub fn plan_repair<D: ReadDisk>(
     disk: &D,
-    layout: Layout,
     stored: LogId,
     damage: &Damage,
 ) -> Result<RepairPlan, Damage> {
@@ -71,7 +70,7 @@ pub fn plan_repair<D: ReadDisk>(
     files.remove_obsolete(&mut plan);
     let last = lost.unwrap_or_else(|| write.last().or(write.discard).unwrap_or_default());
     RepairMarker { identity, first: newest + 1, last }.write(&mut plan);
-    Wal::begin(identity, layout, newest, write.clone(), &mut plan);
+    Wal::begin(identity, newest, write.clone(), &mut plan);
     files.remove_replaced(&mut plan);
     if lost.is_none() {
         repair_marker::remove(&mut plan);

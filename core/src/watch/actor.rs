@@ -18,8 +18,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::limits::Load;
-use crate::store::{OmittedPrevious, Values};
-use crate::types::Ticks;
+use crate::store::{OmittedPrevious, Store, Values};
 use crate::watch::{
     Audience, CloseReason, Fetch, Fetched, Hub, Message, StreamId, WatchInput, WatchOutput,
 };
@@ -31,13 +30,18 @@ const MAX_MESSAGES: usize = 2048;
 pub trait StoreAccess {
     /// Returns the current revision and auth state ([`WatchInput::Now`], [`WatchInput::Auth`]).
     fn now(&self) -> [WatchInput; 2];
-    /// Reads the changes in a chunk of history that `audience` needs.
-    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput;
+    /// Reads the changes in a chunk of history that `audience` needs, with [`Fetch::read`]. It may
+    /// have to wait for `values`, so call [`WatchActor::take_load`] after each drain.
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched;
+}
 
-    /// Like [`Self::read`]. Override it with [`Fetch::read_omitting`] to defer backend reads, and call
-    /// [`WatchActor::take_load`] after each drain.
-    fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, _values: &mut Values) -> Fetched {
-        Fetched::Ready(self.read(fetch, audience))
+impl StoreAccess for Store {
+    fn now(&self) -> [WatchInput; 2] {
+        [WatchInput::now(self), WatchInput::auth(self)]
+    }
+
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
+        fetch.read(|| self, audience, usize::MAX, values)
     }
 }
 
@@ -131,21 +135,13 @@ impl WatchActor {
 
     fn fetch(&mut self, store: &impl StoreAccess, dispatch: &mut Dispatch) {
         let (Some(fetch), Some(values)) = (self.pending_fetch, &mut self.values) else { return };
-        match store.read_with(fetch, &self.hub.audience(fetch), values) {
+        match store.read(fetch, &self.hub.audience(fetch), values) {
             Fetched::Ready(history) => self.deliver(history, dispatch),
             Fetched::Omitting(history, omitted) => {
                 self.hub.fetched_omitted = omitted;
                 self.deliver(history, dispatch);
             }
             Fetched::Waiting => {}
-            // Isolate the revision first, so that only the watchers that need it are canceled.
-            Fetched::Oversized(revision, _) if fetch.from < fetch.to => {
-                self.pending_fetch = Some(Fetch { to: fetch.from.max(revision - 1), ..fetch });
-            }
-            Fetched::Oversized(_, key) => {
-                self.hub.cancel_oversized(fetch, &key);
-                self.step(WatchInput::Tick(Ticks(0)), dispatch); // Emits the cancellations.
-            }
         }
     }
 

@@ -11,14 +11,9 @@
 //! A chunk contains every change that its recipients need, provided that the hub takes no step
 //! between computing the audience and receiving the chunk.
 
-use alloc::vec::Vec;
-
 use super::index::Index;
 use super::{Fetch, Hub};
 use crate::store::Detail;
-
-const OVERSIZED: &str = "the previous values of one revision exceed --response-memory-bytes: \
-                         watch without prev_kv, or from a later revision";
 
 /// The potential recipients of a chunk of history.
 #[derive(Debug)]
@@ -48,14 +43,6 @@ impl Hub {
         let is_at_front = self.front() == Some(fetch.from);
         let swept_with_previous = is_at_front.then_some(&self.swept_with_previous);
         Audience { swept: &self.swept, unsynced, swept_with_previous, unsynced_with_previous }
-    }
-
-    /// Cancels the recipients of `fetch` that requested the previous value of `key`.
-    pub(super) fn cancel_oversized(&mut self, fetch: Fetch, key: &[u8]) {
-        let audience = self.audience(fetch);
-        let hits = audience.with_previous().flat_map(|index| index.hits([key].into_iter()));
-        let watchers: Vec<_> = hits.flat_map(|hit| hit.members).collect();
-        watchers.into_iter().for_each(|id| self.cancel_with_reason(id, OVERSIZED));
     }
 }
 

@@ -19,7 +19,6 @@
 use alloc::vec::Vec;
 
 use crate::limits::Load;
-use crate::planted::Bug;
 use crate::store::{Store, Written};
 use crate::watch::WatchInput;
 
@@ -39,7 +38,7 @@ pub struct Backlog {
 impl Backlog {
     /// Creates a closed, empty backlog. `limit` is in bytes.
     #[must_use]
-    pub fn new(limit: usize, _: Option<Bug>) -> Self {
+    pub fn new(limit: usize) -> Self {
         Self { limit, open: false, waiting: Load::default(), compacted: 0 }
     }
 

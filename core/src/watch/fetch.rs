@@ -18,32 +18,18 @@ pub enum Fetched {
     Omitting(WatchInput, OmittedPrevious),
     /// Values must be loaded first.
     Waiting,
-    /// The previous values to load exceed the limit at this revision and key.
-    Oversized(i64, Vec<u8>),
 }
 
 impl Fetch {
     /// Executes the fetch, reading only the changes that `audience` needs. They omit the previous
     /// values beyond `inline_bytes`, so that no revision is too large. It calls `lock` repeatedly
     /// for a large revision.
-    pub fn read_omitting<S: Deref<Target = Store>>(
+    pub fn read<S: Deref<Target = Store>>(
         self,
         lock: impl Fn() -> S,
         audience: &Audience<'_>,
         inline_bytes: usize,
         values: &mut Values,
-    ) -> Fetched {
-        self.read_unless(lock, audience, inline_bytes, values, |_| None)
-    }
-
-    /// Like [`Self::read_omitting`], unless `reject` returns a result for the selected changes.
-    pub(crate) fn read_unless<S: Deref<Target = Store>>(
-        self,
-        lock: impl Fn() -> S,
-        audience: &Audience<'_>,
-        inline_bytes: usize,
-        values: &mut Values,
-        reject: impl FnOnce(&Selection) -> Option<Fetched>,
     ) -> Fetched {
         let Self { from, to, budget } = self;
         let pin = lock().keyspace().pin();
@@ -60,9 +46,6 @@ impl Fetch {
                 Err(_) => return Fetched::Ready(WatchInput::Compacted(store.compact_revision())),
             }
         };
-        if let Some(rejection) = reject(&selection) {
-            return rejection;
-        }
         let mut omitted = selection.omit_previous(inline_bytes);
         omitted.protect(|| pin);
         let Poll::Ready(Events { changes, next }) = selection.read(values) else {

@@ -76,8 +76,6 @@ use self::index::Index;
 use self::stream::Stream;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::{Header, Subject};
-pub use crate::compat::renamed::watch::*;
-use crate::planted::Bug;
 use crate::random::Random;
 use crate::store::{Auth, OmittedPrevious};
 use crate::types::{ClusterId, NodeId, Term, Ticks};
@@ -113,8 +111,6 @@ pub struct Settings {
     pub leaderless: Ticks,
     /// Seeds the jitter of progress notifications.
     pub seed: u64,
-    /// Ignored; see [`mod@crate::planted`].
-    pub planted: Option<Bug>,
 }
 
 /// The first revision that a change can have: an empty store is at 1.

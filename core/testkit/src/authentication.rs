@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::limits::{Attempt, AuthQueue, Source};
+use quorate_core::limits::{Attempt, AuthQueue, Guess, Source};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 
@@ -10,9 +10,15 @@ use crate::footprint::assert_no_leaks;
 
 pub const A: Source = Source(1);
 
+/// Returns a password that no other attempt has.
+pub fn unique_guess(attempt: u64) -> Guess {
+    Guess(u128::from(attempt).to_le_bytes())
+}
+
+/// Queues attempts whose passwords all differ.
 pub fn arrive(log_ins: &mut AuthQueue, attempts: &[(u64, Source, &str)]) {
     for (attempt, source, user) in attempts {
-        log_ins.arrive(Attempt(*attempt), *source, user).unwrap();
+        log_ins.arrive(Attempt(*attempt), *source, user, unique_guess(*attempt)).unwrap();
     }
 }
 
@@ -42,7 +48,10 @@ pub fn world(seed: u64) {
                 last += 1;
                 let (source, user) = (random.below(sources), random.below(3));
                 narrate!("attempt {last} arrives from source {source} for user {user}");
-                if log_ins.arrive(Attempt(last), Source(source), &user.to_string()).is_ok() {
+                if log_ins
+                    .arrive(Attempt(last), Source(source), &user.to_string(), unique_guess(last))
+                    .is_ok()
+                {
                     waiting.insert(last, Waiting { source, user, overtaken_by: BTreeMap::new() });
                 }
             }

@@ -18,7 +18,7 @@ pub fn world(seed: u64) -> usize {
     let max_retention = [30, 6000, 3 * HOUR, 48 * HOUR][random.below(4) as usize];
     let retention = 1 + random.below(max_retention);
     narrate!("the retention is {retention} ticks");
-    let mut machine = AutoCompaction::new(Retention::Time(Ticks(retention)), None);
+    let mut machine = AutoCompaction::new(Retention::Time(Ticks(retention)));
     let (mut now, mut oldest, mut count, mut input) = (0, 0, 0, CompactionInput::Tick(Ticks(0)));
     while now < 5 * retention {
         let is_faulty = now < 2 * retention && one_in(&mut random, 4);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quorate_core::random::Random;
 use quorate_core::store::{
     Backup, BackupStep, Database, HashStep, KvHash, Loader, Reader, Restoration, Store, Summary,
+    blocking,
 };
 use quorate_core::types::ClusterId;
 
@@ -12,7 +13,9 @@ use crate::store::harness::Node;
 /// Returns a backup taken with no concurrent changes.
 pub fn full_backup(store: &Store) -> Vec<u8> {
     let mut backup = store.back_up();
-    run_to_completion(&mut backup, usize::MAX, |backup, budget| backup.step(store, budget))
+    run_to_completion(&mut backup, usize::MAX, |backup, budget| {
+        blocking(|values| backup.step(store, budget, values))
+    })
 }
 
 fn run_to_completion(
@@ -88,7 +91,7 @@ pub fn world(seed: u64) {
     let file = run_to_completion(&mut backup, budget, |backup, budget| {
         (0..random.below(3)).for_each(|_| change(&mut node, &mut random));
         narrate!("backup step with budget {budget}");
-        backup.step(&node.store, budget)
+        blocking(|values| backup.step(&node.store, budget, values))
     });
     assert!(file == expected, "seed {seed}: {} and {} bytes", file.len(), expected.len());
 }
@@ -176,7 +179,7 @@ pub fn loaded(store: &Store) -> Store {
     let mut reader = Reader::new(ClusterId(1), Loader::new());
     let mut capture = store.capture(ClusterId(1));
     loop {
-        let part = capture.next(store, 1000);
+        let part = blocking(|values| capture.next(store, 1000, values));
         reader.part(&part.bytes).unwrap();
         if part.last {
             return reader.finish(store.applied()).unwrap();

@@ -3,6 +3,7 @@
 //!
 //! No data directory is lost or copied, so no member may be rejected, and all must eventually join.
 
+use quorate_core::link::TimeoutScale;
 use quorate_core::random::Random;
 use quorate_core::startup::{Incarnation, Input, JoinReply, Known, Newcomer, Output};
 use quorate_core::startup::{Refusal, Roster, Status, Verdict};
@@ -65,7 +66,10 @@ impl Cluster {
     fn new(count: usize) -> Self {
         let member = |own: u64| Member {
             roster: Roster::new(Incarnation(own + 1)),
-            newcomer: Newcomer::new((0..count as u64).filter(|it| *it != own).map(NodeId)),
+            newcomer: Newcomer::new(
+                (0..count as u64).filter(|it| *it != own).map(NodeId),
+                TimeoutScale::default(),
+            ),
             is_up: false,
             has_served: false,
         };

@@ -9,7 +9,7 @@ use quorate_core::types::{LeaseId, LeaseLife, Seconds};
 const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 2, leases: 4 };
 
 pub fn stream() -> KeepAlives {
-    KeepAlives::new(LIMITS, None)
+    KeepAlives::new(LIMITS)
 }
 
 /// Checks that, in any interleaving, each response reports a renewal that was sent after its

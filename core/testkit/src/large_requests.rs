@@ -19,7 +19,7 @@ pub fn world(seed: u64) {
         } else {
             let bytes = [1, 25, 50, 75, LIMIT + 1][random.below(5) as usize];
             narrate!("a request of {bytes} bytes arrives; the limit is {LIMIT}");
-            queue.push((receiving.arrive(bytes).unwrap(), bytes));
+            queue.push((receiving.arrive(None, bytes).unwrap(), bytes));
         }
         let mut total = 0;
         for (index, (ticket, bytes)) in queue.iter().enumerate() {

@@ -3,6 +3,7 @@
 use std::mem::discriminant;
 
 use ConnectionId::{Accepted, Dialled};
+use quorate_core::link::TimeoutScale;
 use quorate_core::link::{Beat, ConnectionId, Input, Link, MAX_CONNECTIONS, Output};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
@@ -14,7 +15,7 @@ pub struct Rig(pub Link);
 
 impl Rig {
     pub fn new() -> Self {
-        Self(Link::new(2, None))
+        Self(Link::new(2, TimeoutScale::default()))
     }
 
     pub fn step(&mut self, input: Input) -> Vec<Output> {

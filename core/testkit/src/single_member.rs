@@ -10,7 +10,7 @@ use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, Index, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::{self, FileOp, Found, Identity, Layout, ReadDisk, Wal};
 
-const LAYOUT: Layout = Layout { segment_size: 64 << 20, planted: None };
+const LAYOUT: Layout = Layout { segment_size: 64 << 20 };
 
 /// The first voter of a cluster whose other voters, if any, never respond. Disk writes complete
 /// immediately, and the store applies on demand.
@@ -118,14 +118,13 @@ pub fn bootstrap(voters: u64) -> (Member, Wal, Store) {
         forwards: FORWARDS,
         lease_checkpoint: Ticks(30_000),
         seed: 1,
-        planted: None,
     };
     let members = (1..=voters).map(|id| MemberInfo { id, ..Default::default() });
     let command = request::bootstrap_command(members.collect());
     let first_entry = Entry { index: Index(1), term: Term(1), command };
     let identity = Identity { cluster: config.cluster, member: config.id };
     let mut plan = Vec::new();
-    Wal::create(identity, LAYOUT, first_entry, &mut plan);
+    Wal::create(identity, first_entry, &mut plan);
     let Found::Log(mut recovered) = wal::recover(&files(plan), LAYOUT).unwrap() else {
         panic!("no log")
     };

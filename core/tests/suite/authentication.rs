@@ -2,7 +2,7 @@
 
 use quorate_core::limits::{Attempt, AuthQueue, AuthQueueFull, Guess, Source};
 use quorate_core::types::Ticks;
-use quorate_testkit::authentication::{A, arrive, world};
+use quorate_testkit::authentication::{A, arrive, unique_guess, world};
 
 const B: Source = Source(2);
 
@@ -49,10 +49,12 @@ fn the_queue_is_bounded_and_cancellation_frees_a_slot() {
     let mut queue = AuthQueue::new(1);
     let attempts: Vec<_> = (1..=1024).map(|attempt| (attempt, A, "root")).collect();
     arrive(&mut queue, &attempts);
-    assert_eq!(queue.arrive(Attempt(1025), A, "ann"), Err(AuthQueueFull));
+    assert_eq!(queue.arrive(Attempt(1025), A, "ann", unique_guess(1025)), Err(AuthQueueFull));
     queue.leave(Attempt(1));
-    assert_eq!(queue.arrive(Attempt(1026), A, "ann"), Ok(()));
-    let accepted = (2000..2100).filter(|attempt| queue.arrive(Attempt(*attempt), B, "ann").is_ok());
+    assert_eq!(queue.arrive(Attempt(1026), A, "ann", unique_guess(1026)), Ok(()));
+    let accepted = (2000..2100).filter(|attempt| {
+        queue.arrive(Attempt(*attempt), B, "ann", unique_guess(*attempt)).is_ok()
+    });
     assert_eq!(accepted.count(), 64, "a burst leaves the other sources their slots");
     assert_eq!(queue.begin(), Some(Attempt(2)));
     queue.leave(Attempt(2));
@@ -66,12 +68,14 @@ fn a_failing_user_leaves_slots_for_others() {
     arrive(&mut queue, &[(0, A, "ann")]);
     assert_eq!(queue.begin(), Some(Attempt(0)));
     queue.finish(Attempt(0), false);
-    let accepted = (1..100).filter(|attempt| queue.arrive(Attempt(*attempt), A, "ann").is_ok());
+    let accepted = (1..100).filter(|attempt| {
+        queue.arrive(Attempt(*attempt), A, "ann", unique_guess(*attempt)).is_ok()
+    });
     assert_eq!(accepted.count(), 32);
     arrive(&mut queue, &[(100, A, "root")]);
     assert_eq!(queue.begin(), Some(Attempt(100)));
     queue.finish(Attempt(100), false);
-    assert_eq!(queue.arrive(Attempt(101), A, "root"), Ok(()), "after a typo");
+    assert_eq!(queue.arrive(Attempt(101), A, "root", unique_guess(101)), Ok(()), "after a typo");
 }
 
 /// Exceeding the limit evicts only the oldest failure.
@@ -114,7 +118,7 @@ fn a_repeated_wrong_password_is_delayed_but_takes_no_turn() {
     let mut attempts = 0..;
     let mut arrive = |queue: &mut AuthQueue, count| {
         for n in attempts.by_ref().take(count) {
-            queue.arrive_with(Attempt(n), A, "ann", Guess([passwords[n as usize]; 16])).unwrap();
+            queue.arrive(Attempt(n), A, "ann", Guess([passwords[n as usize]; 16])).unwrap();
         }
     };
     arrive(&mut queue, 4);
@@ -132,7 +136,7 @@ fn a_repeated_wrong_password_is_delayed_but_takes_no_turn() {
 fn distinct_guesses_keep_their_backoff_and_only_the_latest_are_remembered() {
     let (mut queue, passwords): (_, Vec<u8>) = (AuthQueue::new(1), (1..=12).collect());
     for (n, password) in (0..).zip(&passwords) {
-        queue.arrive_with(Attempt(n), A, "ann", Guess([*password; 16])).unwrap();
+        queue.arrive(Attempt(n), A, "ann", Guess([*password; 16])).unwrap();
     }
     for (n, pause) in (0..).zip([10, 20, 40, 80].into_iter().chain([100; 8])) {
         assert_eq!(check_all(&mut queue, &passwords), [n]);
@@ -143,7 +147,7 @@ fn distinct_guesses_keep_their_backoff_and_only_the_latest_are_remembered() {
     for (source, user, password, is_repeat) in
         [(A, "ann", 5, true), (A, "ann", 4, false), (B, "ann", 5, false), (A, "bob", 5, false)]
     {
-        queue.arrive_with(Attempt(99), source, user, Guess([password; 16])).unwrap();
+        queue.arrive(Attempt(99), source, user, Guess([password; 16])).unwrap();
         assert_eq!(queue.take_repeats().len(), usize::from(is_repeat), "{user} {password}");
         queue.leave(Attempt(99));
     }

@@ -17,6 +17,6 @@ fn a_token_is_looked_up_even_if_auth_is_disabled_locally() {
         let caller = Caller::Client { needs_leader: false, credentials };
         Route::new(Call { caller, request: Request::Put(put) }, false, &LIMITS).unwrap().next()
     };
-    assert_eq!(begins(Credentials::Token(TokenId([7; 32]))), Next::Look);
-    assert_eq!(begins(Credentials::None), Next::Ask);
+    assert_eq!(begins(Credentials::Token(TokenId([7; 32]))), Next::ReadStore);
+    assert_eq!(begins(Credentials::None), Next::Consensus);
 }

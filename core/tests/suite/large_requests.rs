@@ -36,7 +36,7 @@ fn slow_uploads_complete_within_the_memory_limit_and_delay_no_other_client() {
         let connections = [1, 3, 90][seed as usize % 3];
         let upload = |n| {
             let (connection, size) = (n % connections, MB / 2 + random.below(MB as u64) as usize);
-            let ticket = budget.arrive_from(from(1, connection as u64), size).unwrap();
+            let ticket = budget.arrive(from(1, connection as u64), size).unwrap();
             Upload { ticket, connection, size, unsent: size, timer: None }
         };
         let mut uploads: Vec<_> = (0..90).map(upload).collect();
@@ -67,7 +67,7 @@ fn slow_uploads_complete_within_the_memory_limit_and_delay_no_other_client() {
             // These are rare, so that the uploads must rely on their own progress.
             if step % (7 * POLLS_PER_SECOND) == 0 {
                 for (host, size) in [(2, MB), (1, if connections == 1 { MB } else { 20_000 })] {
-                    let mut other = budget.arrive_from(from(host, 1000), size).unwrap();
+                    let mut other = budget.arrive(from(host, 1000), size).unwrap();
                     assert_eq!(budget.poll(&mut other), Enter, "seed {seed}");
                     budget.leave(other);
                 }
@@ -80,8 +80,7 @@ fn slow_uploads_complete_within_the_memory_limit_and_delay_no_other_client() {
 #[test]
 fn keep_alives_extend_neither_an_upload_nor_the_wait_for_its_memory() {
     let (mut budget, mut timer) = (LargeRequests::new(MB), UploadTimer::new(0));
-    let [_admitted, mut waiting] =
-        [MB; 2].map(|size| budget.arrive_from(from(1, 1), size).unwrap());
+    let [_admitted, mut waiting] = [MB; 2].map(|size| budget.arrive(from(1, 1), size).unwrap());
     for second in 1..=30 {
         let rejections =
             (0..POLLS_PER_SECOND).filter(|_| matches!(budget.poll(&mut waiting), Refuse(_)));
@@ -93,13 +92,12 @@ fn keep_alives_extend_neither_an_upload_nor_the_wait_for_its_memory() {
 #[test]
 fn a_connection_that_fills_the_queue_yields_to_another() {
     let mut budget = LargeRequests::new(2 * MB);
-    let mut own: Vec<_> =
-        (0..2000).map_while(|_| budget.arrive_from(from(1, 1), MB).ok()).collect();
+    let mut own: Vec<_> = (0..2000).map_while(|_| budget.arrive(from(1, 1), MB).ok()).collect();
     assert_eq!(own.len(), 2 + 768);
-    let mut other = budget.arrive_from(from(1, 2), MB).unwrap();
+    let mut other = budget.arrive(from(1, 2), MB).unwrap();
     assert!(matches!(budget.poll(&mut other), Wait(_)));
     budget.leave(own.remove(0));
     assert_eq!(budget.poll(&mut other), Enter);
-    let more = (3..2000).map_while(|connection| budget.arrive_from(from(1, connection), MB).ok());
+    let more = (3..2000).map_while(|connection| budget.arrive(from(1, connection), MB).ok());
     assert_eq!(more.count(), 192);
 }

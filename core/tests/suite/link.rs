@@ -1,7 +1,9 @@
 //! Peer connections.
 
 use quorate_core::link::ConnectionId::{Accepted, Dialled};
-use quorate_core::link::{Input, Link, LinkNotice, Output, PAUSES, TWO_WAY, TimeoutScale};
+use quorate_core::link::{
+    Input, Link, LinkNotice, MAX_BACKOFF, MIN_BACKOFF, Output, TWO_WAY, TimeoutScale,
+};
 use quorate_core::types::Ticks;
 use quorate_testkit::link::{Rig, SECOND, closed, route, world};
 
@@ -98,7 +100,7 @@ fn messages_are_rerouted_when_the_peer_stops_receiving_them() {
 
 #[test]
 fn backoff_grows_and_resets_after_a_stable_connection() {
-    let mut rig = Rig::new();
+    let mut rig = Rig(Link::new(1, TimeoutScale::default()));
     let attempts = |rig: &mut Rig| {
         let mut pauses = Vec::new();
         for _ in 0..8 {
@@ -115,18 +117,18 @@ fn backoff_grows_and_resets_after_a_stable_connection() {
         pauses
     };
     let pauses = attempts(&mut rig);
-    assert_eq!(pauses[1..], [5, 10, 20, 40, 80, 100, 100]);
+    assert_eq!(pauses[1..], [5, 10, 15, 15, 15, 15, 15]);
     let dialled = rig.dial(2);
     assert_eq!(notices(&rig.pass(2 * SECOND)), [&LinkNotice::Reached]);
     let lost = rig.step(Input::Broken(dialled, "closed".into()));
     assert_eq!(notices(&lost), [&LinkNotice::Lost("closed".into())]);
-    assert_eq!(attempts(&mut rig)[..3], [PAUSES.0.0, 10, 20]);
+    assert_eq!(attempts(&mut rig)[..3], [MIN_BACKOFF.0, 10, 15]);
 }
 
 #[test]
 fn a_member_redials_each_address_within_200_ms() {
     for addresses in 1..=4 {
-        let mut rig = Rig(Link::new(addresses, None).with_prompt_redial());
+        let mut rig = Rig(Link::new(addresses, TimeoutScale::default()));
         let mut last = vec![0; addresses];
         for now in 0..30 * SECOND {
             if let [.., Output::Dial { attempt, address }] = rig.step(Input::Tick(Ticks(1)))[..] {
@@ -222,14 +224,14 @@ fn the_redial_deadline_is_reported_and_reset_by_new_addresses() {
     let mut rig = Rig::new();
     rig.step(Input::Tick(Ticks(1)));
     rig.step(Input::Failed(1, "refused".into()));
-    assert_eq!(rig.0.next_wakeup(), PAUSES.0);
-    let dialled = rig.step(Input::Tick(PAUSES.0));
+    assert_eq!(rig.0.next_wakeup(), MIN_BACKOFF);
+    let dialled = rig.step(Input::Tick(MIN_BACKOFF));
     assert!(matches!(dialled[..], [Output::Dial { attempt: 2, address: 1 }]), "{dialled:?}");
     rig.step(Input::Failed(2, "refused".into()));
-    assert_eq!(rig.0.next_wakeup(), Ticks(2 * PAUSES.0.0));
+    assert_eq!(rig.0.next_wakeup(), Ticks(MAX_BACKOFF.0 / 2), "two addresses share the pause");
     rig.step(Input::Addresses(1));
-    assert_eq!(rig.0.next_wakeup(), PAUSES.0);
-    let dialled = rig.step(Input::Tick(PAUSES.0));
+    assert_eq!(rig.0.next_wakeup(), MIN_BACKOFF);
+    let dialled = rig.step(Input::Tick(MIN_BACKOFF));
     assert!(matches!(dialled[..], [Output::Dial { attempt: 3, address: 0 }]), "{dialled:?}");
     rig.step(Input::Reached(3));
     assert!(rig.0.next_wakeup() <= Ticks(SECOND), "the next beat is due before the answer");
@@ -249,7 +251,7 @@ fn each_address_reports_its_error_once() {
 /// Advances the time until the link dials, and returns the attempt.
 fn next_attempt(link: &mut Link) -> u64 {
     let mut out = Vec::new();
-    (0..=PAUSES.1.0).for_each(|_| link.step(Input::Tick(Ticks(1)), &mut out));
+    (0..=MAX_BACKOFF.0).for_each(|_| link.step(Input::Tick(Ticks(1)), &mut out));
     let attempt = |it| if let Output::Dial { attempt, .. } = it { Some(attempt) } else { None };
     out.into_iter().find_map(attempt).expect("the link dials")
 }
@@ -260,7 +262,7 @@ fn a_peer_is_down_once_no_connection_is_open_and_all_its_addresses_refuse() {
         let attempt = next_attempt(link);
         link.refused(attempt, "refused".into(), &mut Vec::new())
     };
-    let (link, out) = (&mut Link::new(2, None), &mut Vec::new());
+    let (link, out) = (&mut Link::new(2, TimeoutScale::default()), &mut Vec::new());
     link.step(Input::Accepted(1, TWO_WAY), out);
     assert_eq!([refuse(link), refuse(link)], [false; 2], "a connection is open");
     link.step(Input::Broken(Accepted(1), "closed".into()), out);
@@ -289,7 +291,7 @@ fn a_dead_connection_does_not_make_an_unreachable_peer_active() {
 #[test]
 fn the_handshake_timeout_grows_with_the_election_timeout_and_never_shrinks() {
     for (election, seconds) in [(10, 3), (SECOND, 3), (10 * SECOND, 30)] {
-        let mut link = Link::new(1, None).with_timeouts(TimeoutScale::new(Ticks(election)));
+        let mut link = Link::new(1, TimeoutScale::new(Ticks(election)));
         let mut out = Vec::new();
         link.step(Input::Tick(Ticks(1)), &mut out);
         link.step(Input::Reached(1), &mut out);
@@ -303,7 +305,7 @@ fn the_handshake_timeout_grows_with_the_election_timeout_and_never_shrinks() {
 
 #[test]
 fn the_inbound_connection_is_a_spare_route_once_it_works() {
-    let (mut link, mut out) = (Link::new(1, None), Vec::new());
+    let (mut link, mut out) = (Link::new(1, TimeoutScale::default()), Vec::new());
     for input in [Input::Tick(Ticks(1)), Input::Dialled(1, TWO_WAY), Input::Accepted(1, TWO_WAY)] {
         link.step(input, &mut out);
         assert_eq!(link.spare_route(), None);

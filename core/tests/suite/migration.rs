@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::api::etcdserverpb::Member;
+use quorate_core::link::TimeoutScale;
 use quorate_core::migration::{
     Action, Agreement, Ballot, Log, Participant, Stage, Status, Step, Voters,
 };
@@ -23,7 +24,7 @@ fn fenced(owner: u64, index: u64, configurations: &[&[u64]]) -> Status {
 }
 
 fn offers(own: &Status, peers: &[&Status]) -> bool {
-    let mut agreement = Agreement::new(own.clone());
+    let mut agreement = Agreement::new(own.clone(), TimeoutScale::default());
     peers.iter().for_each(|peer| agreement.receive((*peer).clone()));
     matches!(agreement.step(), Step::Persist(status) if status.stage() == Stage::Offered)
 }
@@ -86,7 +87,7 @@ fn a_log_that_a_quorum_accepted_in_different_ballots_is_not_chosen() {
         let stage = Stage::Offered.into();
         Status { stage, promised: ballot, accepted: ballot, choice, ..status.clone() }
     };
-    let mut agreement = Agreement::new(accepted(&first, 3));
+    let mut agreement = Agreement::new(accepted(&first, 3), TimeoutScale::default());
     agreement.receive(accepted(&second, 1));
     assert_eq!(agreement.step(), Step::Wait);
     agreement.receive(accepted(&second, 3));
@@ -96,7 +97,7 @@ fn a_log_that_a_quorum_accepted_in_different_ballots_is_not_chosen() {
 #[test]
 fn a_peer_that_may_have_returned_to_etcd_is_forgotten() {
     let [first, second, third] = [1, 2, 3].map(|id| fenced(id, 10, &[&[1, 2, 3, 4, 5]]));
-    let mut agreement = Agreement::new(first);
+    let mut agreement = Agreement::new(first, TimeoutScale::default());
     agreement.receive(second);
     agreement.tick(LONG);
     agreement.receive(third);
@@ -107,7 +108,7 @@ fn a_peer_that_may_have_returned_to_etcd_is_forgotten() {
 fn a_blocked_member_gives_up_when_its_peers_come_to_need_it() {
     let [first, second, third] = [1, 2, 3].map(|id| fenced(id, 10, &[&[1, 2, 3]]));
     let learner = fenced(4, 11, &[&[1, 2, 3], &[1, 2]]);
-    let mut participant = Participant::new(second, LogId::default());
+    let mut participant = Participant::new(second, LogId::default(), TimeoutScale::default());
     participant.blocked();
     let mut after = |seconds, peers: &[&Status]| {
         for _ in 0..seconds {
@@ -133,7 +134,7 @@ fn restored_and_old_logs_do_not_form_a_quorum() {
     let step = |terms: [u64; 2]| {
         let [mut own, mut peer] = [1, 2].map(|id| fenced(id, 10, &[&[1, 2, 3]]));
         [own.log.term, peer.log.term] = terms;
-        let mut participant = Participant::resume(own, LogId::default());
+        let mut participant = Participant::resume(own, LogId::default(), TimeoutScale::default());
         participant.on_request(&peer);
         participant.on_response(NodeId(2), Some(peer));
         participant.step()
@@ -155,7 +156,11 @@ fn an_unknown_peer_with_a_newer_log_is_dialed() {
         status
     };
     let dials = |theirs: Status| {
-        let mut own = Participant::resume(status(1, 10, &[(1, "a")]), LogId::default());
+        let mut own = Participant::resume(
+            status(1, 10, &[(1, "a")]),
+            LogId::default(),
+            TimeoutScale::default(),
+        );
         own.on_request(&theirs);
         assert_eq!(own.step(), Action::Wait, "inbound requests do not count toward the quorum");
         own.contacts().any(|member| member.peer_ur_ls == ["d"])
@@ -228,7 +233,7 @@ impl Model {
     }
 
     fn step(&mut self, own: usize, peers: [Option<usize>; 2], stalled: Ticks) -> Option<usize> {
-        let mut agreement = Agreement::new(self.statuses[own].clone());
+        let mut agreement = Agreement::new(self.statuses[own].clone(), TimeoutScale::default());
         agreement.tick(stalled);
         peers.into_iter().flatten().for_each(|peer| agreement.receive(self.statuses[peer].clone()));
         if let Step::Fetch(log, _) = agreement.step() {

@@ -1,5 +1,6 @@
 //! Whether a new data directory may join when peers are silent or disagree, and what it records.
 
+use quorate_core::link::TimeoutScale;
 use quorate_core::startup::{self, Incarnation, Input, JoinReply, Newcomer, Output, Refusal};
 use quorate_core::startup::{Roster, Status, Verdict};
 use quorate_core::types::{NodeId, Ticks};
@@ -9,14 +10,14 @@ use quorate_testkit::wal::disk::Disk;
 #[test]
 fn bootstrap_does_not_wait_for_a_silent_member() {
     let (responsive, silent) = (NodeId(2), NodeId(3));
-    let mut newcomer = Newcomer::new([responsive, silent]);
+    let mut newcomer = Newcomer::new([responsive, silent], TimeoutScale::default());
     let mut out = Vec::new();
     newcomer.step(Input::Tick(Ticks(1)), &mut out);
     assert_eq!(out, [Output::Ask(responsive), Output::Ask(silent)]);
     let reply = JoinReply::Remembered { founder: true, joined: false };
     newcomer.step(Input::Answered(responsive, reply), &mut out);
     assert_eq!(newcomer.verdict(), None, "the other one may just be slow");
-    newcomer.step(Input::Tick(Ticks(100)), &mut out);
+    newcomer.step(Input::Tick(Ticks(200)), &mut out);
     assert_eq!(newcomer.verdict(), Some(Verdict::Join));
 }
 
@@ -24,7 +25,7 @@ fn bootstrap_does_not_wait_for_a_silent_member() {
 #[test]
 fn evidence_of_an_existing_cluster_outlasts_the_peer_that_gave_it() {
     let (old, emptied) = (NodeId(2), NodeId(3));
-    let mut newcomer = Newcomer::new([old, emptied]);
+    let mut newcomer = Newcomer::new([old, emptied], TimeoutScale::default());
     for input in [
         Input::Answered(old, JoinReply::Remembered { founder: false, joined: true }),
         Input::Unreached(old),
@@ -38,7 +39,7 @@ fn evidence_of_an_existing_cluster_outlasts_the_peer_that_gave_it() {
 /// One peer has recorded another directory, which may have joined. The others outvote it.
 #[test]
 fn a_quorum_can_admit_a_directory_that_one_peer_rejects() {
-    let mut newcomer = Newcomer::new((2..=5).map(NodeId));
+    let mut newcomer = Newcomer::new((2..=5).map(NodeId), TimeoutScale::default());
     let joined = JoinReply::Remembered { founder: false, joined: true };
     let replies = [JoinReply::Refused(Refusal::Seen), joined, joined, joined];
     for (from, reply) in (2..).map(NodeId).zip(replies) {

@@ -5,8 +5,8 @@ use crate::script;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{LeaseCheckpoint, LeaseRemaining};
-use quorate_core::planted::Bug;
 use quorate_core::store::{Loader, Store};
+use quorate_core::switch;
 use quorate_core::types::LeaseId;
 use quorate_testkit::store::harness::{Disk, Node, load_with, put};
 
@@ -15,8 +15,8 @@ fn loaded(disk: &Disk) -> Store {
     load_with(Loader::new(), disk).unwrap()
 }
 
-fn node(planted: Option<Bug>, member: u64) -> Node {
-    Bug::activate(planted);
+fn node(planted: Option<&'static str>, member: u64) -> Node {
+    switch::activate(planted);
     let mut store = Store::new();
     store.set_member(member); // `lease.bugs` adds this method.
     Node { store, ..Node::new() }
@@ -45,7 +45,7 @@ fn a_lost_attachment_leaves_a_key_behind() {
         revoke(&mut node, 2);
         node.store.keys()
     };
-    assert_eq!((left(None), left(Some(Bug::AttachmentLost))), (0, 1));
+    assert_eq!((left(None), left(Some("attachment-lost"))), (0, 1));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn forgotten_negative_leases_make_members_differ() {
         revoke(&mut node, -1);
         (node.store.keys(), node.store.state_hash())
     };
-    let (correct, buggy) = (left(None), left(Some(Bug::NegativeLeasesForgotten)));
+    let (correct, buggy) = (left(None), left(Some("negative-leases-forgotten")));
     assert_eq!((correct.0, buggy.0), (0, 1));
     assert_ne!(correct.1, buggy.1);
 }
@@ -75,7 +75,7 @@ fn unsorted_keys_make_members_differ() {
         node.store.state_hash()
     };
     assert_eq!(hash(None, 1), hash(None, 2));
-    assert_ne!(hash(Some(Bug::KeysOfLeaseUnsorted), 1), hash(Some(Bug::KeysOfLeaseUnsorted), 2));
+    assert_ne!(hash(Some("keys-of-lease-unsorted"), 1), hash(Some("keys-of-lease-unsorted"), 2));
 }
 
 #[test]
@@ -92,17 +92,17 @@ fn a_checkpoint_that_is_not_stored_is_gone_after_a_restart() {
         span(&loaded(&node.disk)).remaining == before
     };
     assert!(remaining(None));
-    assert!(!remaining(Some(Bug::CheckpointNotStored)));
+    assert!(!remaining(Some("checkpoint-not-stored")));
 }
 
 /// Replays a trace up to the command `last`, followed by `tail`, with the bug in every member.
 /// Returns the output of the final block.
-fn final_output(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> String {
+fn final_output(trace: &str, last: &str, planted: Option<&'static str>, tail: &str) -> String {
     let path = format!("{}/../traces/lease/{trace}.trace", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).unwrap();
     let (before, _) = text.split_once(&format!("\n{last}\n")).unwrap();
     let text = format!("{before}\n{last}\n{tail}\n----\n");
-    Bug::activate(planted);
+    switch::activate(planted);
     let transcript = script::replay(&text);
     let transcript = transcript.unwrap_or_else(|(line, error)| panic!("{trace}:{line}: {error}"));
     transcript.rsplit("----\n").next().unwrap().to_owned()
@@ -110,13 +110,13 @@ fn final_output(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> St
 
 /// The bug, the trace, its last command to replay, further commands, and the expected output
 /// without and with the bug.
-type Case<'a> = (Bug, &'a str, &'a str, &'a str, &'a str, &'a str);
+type Case<'a> = (&'static str, &'a str, &'a str, &'a str, &'a str, &'a str);
 
 #[test]
 fn each_planted_consensus_bug_is_detected() {
     let cases: [Case<'_>; 8] = [
         (
-            Bug::EndByDeposedLeader,
+            "end-by-deposed-leader",
             "a_deposed_leader_ends_no_lease",
             "renew n2 7",
             "quietly stabilize\nheal\nquietly tick n2 5\nquietly deliver\nquietly deliver\n\
@@ -125,7 +125,7 @@ fn each_planted_consensus_bug_is_detected() {
             "n2: leases none",
         ),
         (
-            Bug::RenewWithoutQuorum,
+            "renew-without-quorum",
             "a_deposed_leader_ends_no_lease",
             "quietly stabilize",
             "quietly grant n1 8 60\nquietly stabilize\nisolate n1\nrenew n1 8",
@@ -133,7 +133,7 @@ fn each_planted_consensus_bug_is_detected() {
             "n1: answer n1.1.2 ttl 60",
         ),
         (
-            Bug::TtlInFullAtLeaderChange,
+            "ttl-in-full-at-leader-change",
             "a_checkpoint_survives_a_leader_change",
             "leases n2 n3",
             "quietly doze n3 160\nquietly stabilize\nleases n3",
@@ -141,7 +141,7 @@ fn each_planted_consensus_bug_is_detected() {
             "n3: leases 7: 600s since 3, 300s left\nn3: leases 7: 600s since 3, 300s left",
         ),
         (
-            Bug::CheckpointOnce,
+            "checkpoint-once",
             "a_checkpoint_survives_a_leader_change",
             "leases n3",
             "quietly grant n1 8 1200\nquietly stabilize\nquietly doze n1 30000\nquietly stabilize\n\
@@ -150,7 +150,7 @@ fn each_planted_consensus_bug_is_detected() {
             "8: 1200s since 5, 900s left",
         ),
         (
-            Bug::RenewBeforeCheckpointIsVoid,
+            "renew-before-checkpoint-is-void",
             "a_renewal_waits_until_a_checkpoint_is_void",
             "deliver n1 heartbeat-echo",
             "view n1",
@@ -158,7 +158,7 @@ fn each_planted_consensus_bug_is_detected() {
             "n1: answer n1.1.2 ttl 600",
         ),
         (
-            Bug::EndByIdAlone,
+            "end-by-id-alone",
             "an_end_spares_a_lease_that_was_granted_anew",
             "stabilize",
             "leases n1",
@@ -166,7 +166,7 @@ fn each_planted_consensus_bug_is_detected() {
             "n1: leases none",
         ),
         (
-            Bug::RenewAfterEnd,
+            "renew-after-end",
             "a_renewal_that_comes_too_late_waits_for_the_end",
             "deliver n1 heartbeat-echo",
             "view n1",
@@ -174,7 +174,7 @@ fn each_planted_consensus_bug_is_detected() {
             "n1: answer n1.1.2 ttl 2",
         ),
         (
-            Bug::RenewFromOwnTable,
+            "renew-from-own-table",
             "an_unknown_lease_is_asked_for_at_the_leader",
             "renew n3 7",
             "view n3",

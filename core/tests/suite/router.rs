@@ -151,20 +151,21 @@ fn canceling_before_readiness_leaks_nothing() {
 fn the_pages_of_a_read_show_one_revision() {
     let mut store = store(&["a", "b", "c"]);
     let mut route = route(everything(false)).unwrap();
-    assert_eq!(route.next(), Next::Ask, "it needs a read index");
+    assert_eq!(route.next(), Next::Consensus, "it needs a read index");
     assert_eq!(
         route.consensus_request(id(1), WriteCapacity::ENDLESS, &LIMITS),
         Ok(ConsensusRequest::Read)
     );
     route.on_outcome(RequestOutcome::Readable).unwrap();
     let mut pages = 0;
-    while route.next() == Next::Look {
+    while route.next() == Next::ReadStore {
         route
             .read_store(
                 &store,
                 |_| None,
                 || unreachable!("a range does not read the Raft status"),
                 &LIMITS,
+                |_| true,
             )
             .unwrap();
         put(&mut store, "c");
@@ -185,12 +186,13 @@ fn send_pages(
     let mut pages = Vec::new();
     loop {
         match route.next() {
-            Next::Look => {
+            Next::ReadStore => {
                 route.read_store(
                     store,
                     |_| None,
                     || unreachable!("the Raft status is not read"),
                     &LIMITS,
+                    |_| true,
                 )?;
             }
             Next::Send => {
@@ -287,12 +289,13 @@ fn a_read_at_the_current_revision_restarts_after_a_snapshot_install() {
         let Request::Range(range) = everything(true) else { panic!("a range") };
         let mut route = route(Request::Range(RangeRequest { revision, ..range }))?;
         let mut stores = [&before].into_iter().chain(std::iter::repeat_n(&after.store, 9));
-        while route.next() == Next::Look {
+        while route.next() == Next::ReadStore {
             route.read_store(
                 stores.next().unwrap(),
                 |_| None,
                 || unreachable!("the Raft status is not read"),
                 &LIMITS,
+                |_| true,
             )?;
         }
         let Response::Range(found) = route.finish() else { panic!("expected a range response") };
@@ -321,6 +324,7 @@ fn a_transaction_that_fails_on_a_later_page_does_not_restart() {
             |_| None,
             || unreachable!("the Raft status is not read"),
             &LIMITS,
+            |_| true,
         )
     };
     assert_eq!(look(), Ok(()), "its compare takes several pages");
@@ -337,6 +341,7 @@ fn a_renewal_reports_the_revision_from_before_it_was_forwarded() {
             |_| None,
             || unreachable!("a renewal does not read the Raft status"),
             &LIMITS,
+            |_| true,
         )
         .unwrap();
     assert_eq!(
@@ -381,7 +386,7 @@ fn a_caught_up_sole_voter_reads_without_read_index() {
         vote: None,
         role: RoleKind::Leader,
         leader: Some(NodeId(1)),
-        alone: true,
+        is_sole_voter: true,
         is_stalled: false,
         commit: Index(2),
         applied: Index(2),
@@ -395,29 +400,29 @@ fn a_caught_up_sole_voter_reads_without_read_index() {
     let steps_of = |view: View, seems_alone| {
         let mut route = route(everything(false)).unwrap().with_sole_voter(seems_alone);
         let mut steps = vec![route.next()];
-        while route.next() == Next::Look {
-            route.read_store(&store, |_| None, || view, &LIMITS).unwrap();
+        while route.next() == Next::ReadStore {
+            route.read_store(&store, |_| None, || view, &LIMITS, |_| true).unwrap();
             steps.push(route.next());
         }
         steps
     };
-    assert_eq!(steps_of(sole_voter, true), [Next::Look, Next::Done]);
-    let pending = [Next::Look, Next::Ask];
+    assert_eq!(steps_of(sole_voter, true), [Next::ReadStore, Next::Done]);
+    let pending = [Next::ReadStore, Next::Consensus];
     assert_eq!(
         steps_of(View { commit: Index(3), ..sole_voter }, true),
         pending,
         "an entry is not applied"
     );
     assert_eq!(
-        steps_of(View { alone: false, ..sole_voter }, true),
+        steps_of(View { is_sole_voter: false, ..sole_voter }, true),
         pending,
         "it has another voter by now"
     );
-    assert_eq!(steps_of(sole_voter, false), [Next::Ask]);
+    assert_eq!(steps_of(sole_voter, false), [Next::Consensus]);
 
     let health = Call { caller: Caller::Health, request: everything(false) };
     let health = Route::new(health, false, &LIMITS).unwrap().with_sole_voter(true);
-    assert_eq!(health.next(), Next::Ask, "a health check must exercise consensus");
+    assert_eq!(health.next(), Next::Consensus, "a health check must exercise consensus");
 }
 
 #[test]
@@ -489,7 +494,7 @@ fn route_downgrade(
         Ok(ConsensusRequest::Read)
     );
     route.on_outcome(RequestOutcome::Readable).unwrap();
-    route.read_store(store, |_| None, || unreachable!("it needs no view"), &LIMITS)?;
+    route.read_store(store, |_| None, || unreachable!("it needs no view"), &LIMITS, |_| true)?;
     if route.next() == Next::Done {
         let Response::Applied(Applied::Downgrade(response)) = route.finish() else {
             panic!("another answer")
@@ -533,7 +538,8 @@ fn only_downgrade_state_changes_are_proposed() {
     let unknown = DowngradeRequest { action: 3, version: String::new() };
     let mut route = route(Request::Downgrade(unknown)).unwrap();
     route.on_outcome(RequestOutcome::Readable).unwrap();
-    let result = route.read_store(&store, |_| None, || unreachable!("it needs no view"), &LIMITS);
+    let result =
+        route.read_store(&store, |_| None, || unreachable!("it needs no view"), &LIMITS, |_| true);
     assert_eq!(result, Err(Refusal::UnknownMethod));
 }
 
@@ -605,11 +611,17 @@ fn a_value_kept_by_ignore_value_counts_toward_quota_and_queue_limits() {
         (Request::Put(keeps("b")), false),
     ] {
         let mut route = route(request).unwrap();
-        assert_eq!(route.next(), Next::Look);
+        assert_eq!(route.next(), Next::ReadStore);
         route
-            .read_store(&node.store, |_| None, || unreachable!("it needs no view"), &LIMITS)
+            .read_store(
+                &node.store,
+                |_| None,
+                || unreachable!("it needs no view"),
+                &LIMITS,
+                |_| true,
+            )
             .unwrap();
-        assert_eq!((route.next(), route.weight() > 10_000), (Next::Ask, is_large));
+        assert_eq!((route.next(), route.weight() > 10_000), (Next::Consensus, is_large));
         assert_eq!(
             route.consensus_request(id(2), quota, &LIMITS).err(),
             is_large.then_some(Refusal::NoSpace)
@@ -617,7 +629,7 @@ fn a_value_kept_by_ignore_value_counts_toward_quota_and_queue_limits() {
     }
     assert_eq!(
         route(large(1)).unwrap().next(),
-        Next::Ask,
+        Next::Consensus,
         "other puts need not wait for the store"
     );
 }
@@ -630,7 +642,7 @@ fn kept_values_are_limited_and_do_not_hide_that_a_transaction_is_invalid() {
     let success = vec![RequestOp { request: Some(Op::RequestPut(keeps)) }; 2];
     let mut twice = route(Request::Txn(TxnRequest { success, ..Default::default() })).unwrap();
     let quota = WriteCapacity::new(Some(2 << 20), &node.store, NodeId(1));
-    assert_eq!(twice.next(), Next::Ask);
+    assert_eq!(twice.next(), Next::Consensus);
     assert_eq!(twice.consensus_request(id(2), quota, &LIMITS), Err(Refusal::DuplicateKey));
 
     let value = "v".repeat(1 << 20);
@@ -643,7 +655,9 @@ fn kept_values_are_limited_and_do_not_hide_that_a_transaction_is_invalid() {
     let txn = Request::Txn(TxnRequest { success: success.collect(), ..Default::default() });
     let limits = Limits { requests: RequestLimits::LARGEST, ..LIMITS };
     let mut heavy = Route::new(Call::of_client(txn), false, &limits).unwrap();
-    heavy.read_store(&node.store, |_| None, || unreachable!("it needs no view"), &limits).unwrap();
+    heavy
+        .read_store(&node.store, |_| None, || unreachable!("it needs no view"), &limits, |_| true)
+        .unwrap();
     assert_eq!(heavy.weight() >> 20, 256);
     assert_eq!(
         heavy.consensus_request(id(3), WriteCapacity::ENDLESS, &limits),

@@ -9,7 +9,7 @@ use quorate_core::snap::{
     Chunk, IncomingId, Opening, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
 };
 use quorate_core::snapshotter::{SnapshotRejection, Snapshotter};
-use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store};
+use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store, Values, blocking};
 use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
 use quorate_core::wal::{FileOp, Identity, ReadDisk};
 use quorate_testkit::store::harness::Node;
@@ -41,10 +41,10 @@ fn capture_chunks(
     mut between: impl FnMut(&mut Node),
 ) -> Vec<Chunk> {
     let mut capture = node.store.capture(CLUSTER);
-    let mut parts = vec![capture.next(&node.store, budget)];
+    let mut parts = vec![blocking(|values| capture.next(&node.store, budget, values))];
     while !parts[parts.len() - 1].last {
         between(node);
-        parts.push(capture.next(&node.store, budget));
+        parts.push(blocking(|values| capture.next(&node.store, budget, values)));
     }
     parts
 }
@@ -115,23 +115,25 @@ fn a_corrupted_snapshot_is_rejected() {
 #[test]
 fn a_capture_stops_when_its_store_is_replaced() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
-    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
+    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default());
     let (first, second, outgoing) = (filled(300).store, filled(300).store, OutgoingId(1));
-    let Some(Input::Captured { chunk, .. }) = snapshotter.capture(&first, outgoing, 0) else {
+    let Some(Input::Captured { chunk, .. }) =
+        snapshotter.capture(&first, outgoing, 0, &mut Values::default())
+    else {
         panic!("there is no first part");
     };
     let offset = chunk.bytes.len() as u64;
-    assert!(snapshotter.capture(&second, outgoing, offset).is_none());
+    assert!(snapshotter.capture(&second, outgoing, offset, &mut Values::default()).is_none());
     // A released capture must not be continued by a new one.
     snapshotter.release(outgoing);
-    assert!(snapshotter.capture(&second, outgoing, offset).is_none());
+    assert!(snapshotter.capture(&second, outgoing, offset, &mut Values::default()).is_none());
 }
 
 /// The data is complete, but the sender announces more chunks.
 #[test]
 fn a_snapshot_that_continues_after_its_end_is_rejected() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
-    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
+    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default());
     let (mut ops, mut error) = (Vec::new(), None);
     for chunk in capture_chunks(&mut filled(30), 300, |_| {}) {
         assert_eq!(error, None);
@@ -164,7 +166,7 @@ fn a_snapshot_needs_disk_space_for_its_file_and_for_backend_growth() {
 #[test]
 fn a_snapshot_is_dropped_when_disk_space_runs_out() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
-    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
+    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default());
     let spaces =
         [SnapshotSpace::ENDLESS, SnapshotSpace { free: 0, store: 0 }, SnapshotSpace::ENDLESS];
     let keep = |(chunk, space)| {

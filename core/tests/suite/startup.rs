@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
+use quorate_core::link::TimeoutScale;
 use quorate_core::startup::{
     Incarnation, Input, Introduction, JoinReply, Newcomer, Output, Refusal, Roster, Status, Verdict,
 };
@@ -22,7 +23,7 @@ use quorate_core::types::{NodeId, Ticks};
 
 /// The delay between two join requests, and the timeout for a response.
 const RETRY_DELAY: Ticks = Ticks(20);
-const TIMEOUT: Ticks = Ticks(100);
+const TIMEOUT: Ticks = Ticks(200);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Member {
@@ -121,7 +122,7 @@ impl State {
         let others = self.others(at).map(id);
         self.members[at].process = match roster.has_joined() {
             true => Process::Running,
-            false => Process::Joining(Newcomer::new(others)),
+            false => Process::Joining(Newcomer::new(others, TimeoutScale::default())),
         };
         self.members[at].disk = Some(Disk { roster, promised, holds });
     }
@@ -406,7 +407,7 @@ fn a_copy_is_detected_after_many_restarts() {
 /// Every peer is retried, but never while a request to it is pending.
 #[test]
 fn join_requests_are_retried_after_a_timeout() {
-    let mut newcomer = Newcomer::new([id(1), id(2)]);
+    let mut newcomer = Newcomer::new([id(1), id(2)], TimeoutScale::default());
     let mut requests = Vec::new();
     for tick in 0..1000 {
         let mut out = Vec::new();

@@ -110,7 +110,7 @@ pub fn begin_admission(
         started.roster.join();
         save(cluster, hooks.checker, member, &started.roster);
     }
-    let admission = Admission::new(&started, None).with_timeouts(scale);
+    let admission = Admission::new(&started, scale);
     let state = admission.state();
     let Some(process) = &mut cluster.hosts[member].process else { return Ok(()) };
     let boot = process.boot;
@@ -322,7 +322,7 @@ fn send_hello(
     from: usize,
     to: usize,
 ) -> Option<Result<(), HandshakeError>> {
-    let hello = with_admission(cluster, hooks, from, |it, store| it.hello(id(to), store))?;
+    let hello = with_admission(cluster, hooks, from, |it, store| it.hello(id(to), store, None))?;
     let outcome = with_admission(cluster, hooks, to, |it, store| it.on_hello(&hello, store))?;
     if outcome.is_ok() {
         cluster.introduced.insert((to, from), hello.from.start);

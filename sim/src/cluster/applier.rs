@@ -167,7 +167,7 @@ fn apply_one(
     let v2_expiry_before = running.store.v2_next_end();
     let is_awaited = |id| running.waiters.is_own(id);
     let is_watched = running.hub.backlog.is_open();
-    running.applier.event_bytes = if is_watched { usize::MAX } else { 0 };
+    running.applier.has_watchers = is_watched;
     let before = takes_steps.then(|| Visible::of(&running.store));
     let (entries, resumes) = (std::slice::from_ref(entry), running.applier.is_suspended());
     let step = || running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});

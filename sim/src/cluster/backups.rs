@@ -75,7 +75,7 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let ActiveBackup { backup, values, .. } = &mut active;
     let loaded = backend_reads::load(cluster, member, "a backup", values);
     let Some(running) = cluster.hosts[member].running() else { return };
-    let step = || backup.step_with(&running.store, budget, values);
+    let step = || backup.step(&running.store, budget, values);
     match loaded.and_then(|()| backend_reads::step(step)) {
         Err(error) => return backend_reads::exit(cluster, hooks, member, error),
         Ok(Poll::Pending | Poll::Ready(BackupStep::Counting)) => {}

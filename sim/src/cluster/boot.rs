@@ -5,13 +5,14 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use quorate_core::limits::Connections;
+use quorate_core::link::TimeoutScale;
 use quorate_core::member::{Config, Consensus, Inbox, Input};
 use quorate_core::raft::{Bounds, Elections};
 use quorate_core::request::RequestLimits;
 use quorate_core::router::{Limits, Waiters};
 use quorate_core::snap::SnapshotFiles;
 use quorate_core::startup::Started;
-use quorate_core::store::{Held, Image, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Held, Image, Store};
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{Index, LogId, NodeId, Ticks};
 use quorate_core::wal::Recovered;
@@ -188,19 +189,19 @@ fn assemble(
         cluster.report(hooks.checker.on_read_index_request(cluster, member, *id));
     }
     let inbox = Inputs::new(first, cluster.plan.settings.batching_threshold);
-    let consensus = Consensus::new(consensus).with_divergence_check();
+    let consensus = Consensus::new(consensus);
     Ok(Running {
         view: consensus.view(),
         consensus,
         inbox,
-        received: Inbox::new(cluster.plan.settings.peer_inbox_bytes as usize, None),
+        received: Inbox::new(cluster.plan.settings.peer_inbox_bytes as usize),
         arrivals: Vec::new(),
         is_timeout_forced: false,
         disks: super::disk_reports::Disks::default(),
         observing: super::observations::Observing::new(&cluster.plan.settings),
         ticker: Ticker::new(cluster.hosts[member].clock.local(cluster.now)),
         peer_links: links::new_peer_links(cluster, member),
-        silent: Connections::of_members(SILENT_CONNECTIONS, None),
+        silent: Connections::of_members(SILENT_CONNECTIONS, TimeoutScale::default()),
         lifecycle: Lifecycle::new(cluster.plan.settings.publish_attributes),
         compactor: compactor::new(cluster),
         corruption_check: comparison(
@@ -221,7 +222,7 @@ fn assemble(
         loads: values::SlowLoads::default(),
         loader: Loader::new(&cluster.plan.settings),
         corrupted: None,
-        image: Image::new(None),
+        image: Image::new(FULL_BATCH_BYTES),
         history,
         held: Held::default(),
         removed,
@@ -269,7 +270,6 @@ fn config(cluster: &Cluster, member: usize) -> Config {
         retention: settings.catchup_bytes as usize,
         forwards: settings.forward_dedup_window as usize,
         seed: cluster.keyed_rng("member").of(member as u64).of(boot).number(),
-        planted: None,
     }
 }
 

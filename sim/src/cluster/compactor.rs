@@ -32,7 +32,7 @@ pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
     } else {
         Retention::Time(ticks)
     };
-    (ticks.0 > 0).then(|| AutoCompaction::new(retention, None))
+    (ticks.0 > 0).then(|| AutoCompaction::new(retention))
 }
 
 /// Whether compaction runs in revision mode rather than periodic mode.

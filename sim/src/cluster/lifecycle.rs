@@ -44,7 +44,7 @@ pub struct Lifecycle {
 impl Lifecycle {
     /// Creates the state of a new process.
     pub fn new(publishes: bool) -> Self {
-        Self { publish: publishes.then(|| Publish::new(None)), resign: None, stopping: None }
+        Self { publish: publishes.then(|| Publish::new()), resign: None, stopping: None }
     }
 }
 
@@ -87,7 +87,7 @@ pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(running) = cluster.hosts[member].running() else {
         return process::crash(cluster, hooks, member, false);
     };
-    running.lifecycle.resign = Some(Resign::new(None));
+    running.lifecycle.resign = Some(Resign::new());
     running.lifecycle.stopping = Some(now);
     cluster.out.count(Counter::Stops);
     step_resign(cluster, member, ResignInput::Told { leads });

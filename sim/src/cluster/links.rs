@@ -70,9 +70,7 @@ pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerL
         return BTreeMap::new();
     }
     let peer_link = || PeerLink {
-        link: Link::new(peer_urls(cluster), None)
-            .with_prompt_redial()
-            .with_timeouts(cluster.plan.settings.timeout_scale()),
+        link: Link::new(peer_urls(cluster), cluster.plan.settings.timeout_scale()),
         channel: Channel::new(
             cluster.election_timeout(),
             cluster.plan.settings.packet_bytes as usize,

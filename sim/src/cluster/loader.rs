@@ -227,7 +227,7 @@ fn offer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, values: &Value
     let is_free = cluster.keyed_rng("store lock").of(member as u64).of(cluster.now).below(8) > 0;
     let Some(bypass) = loader(cluster, member).map(|it| mem::take(&mut it.bypass)) else { return };
     let mut decision = LoadDecision::Bypassed;
-    bypass.offer_values(values, || {
+    bypass.offer(values, || {
         let was_full = is_free.then(|| cache::admit(cluster, hooks, member, values));
         decision = LoadDecision::Offered { found_cache_full: was_full == Some(true) };
         was_full

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{Attempt, AuthQueue, Source};
+use quorate_core::limits::{Attempt, AuthQueue, Guess, Source};
 use quorate_core::router::Route;
 
 use super::event::Event;
@@ -52,7 +52,8 @@ pub fn await_password(
     let log_ins = &mut running.log_ins;
     log_ins.last += 1;
     let attempt = Attempt(log_ins.last);
-    if log_ins.order.arrive(attempt, source, "itself").is_err() {
+    let guess = Guess(u128::from(log_ins.last).to_le_bytes());
+    if log_ins.order.arrive(attempt, source, "itself", guess).is_err() {
         return responses::respond(
             cluster,
             hooks,

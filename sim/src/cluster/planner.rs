@@ -10,6 +10,7 @@ use quorate_core::startup::{
     ErrorKind, Notice, Operation, Options, Planner, Refusal, RunningCluster, StartError, Started,
     Step,
 };
+use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
 use super::boot::startup_violation;
@@ -67,7 +68,10 @@ pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize)
             Some(operation) => host.data.execute(operation),
             None => {
                 let mut dir = DirectoryReader { data: &host.data, recent, cache };
-                match startup.planner.step(&mut dir, |it: &Member| it.id == id(member).0) {
+                let advertised = |members: &[Member]| {
+                    members.iter().map(|it| NodeId(it.id)).filter(|it| *it == id(member)).collect()
+                };
+                match startup.planner.step(&mut dir, advertised) {
                     Ok(Step::Execute(operations)) => startup.pending = operations.into(),
                     Ok(Step::Bootstrap) => {
                         let members = initial_members(cluster.plan.settings.members as usize);

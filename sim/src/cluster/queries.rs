@@ -18,7 +18,7 @@ impl Cluster {
     }
 
     pub fn layout(&self) -> Layout {
-        Layout { segment_size: self.plan.settings.wal_segment_bytes, planted: None }
+        Layout { segment_size: self.plan.settings.wal_segment_bytes }
     }
 
     /// Returns the user that credentials identify, using the ledger of issued tokens.

@@ -179,7 +179,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
                     route.enable_features(&running.store, &levels)?;
                 }
                 *route.values() = values;
-                Ok(route.with_sole_voter(view.alone || seems_alone))
+                Ok(route.with_sole_voter(view.is_sole_voter || seems_alone))
             })
         }
         Admission::Refuse(reason) => Err(reason.into()),
@@ -192,7 +192,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
         return;
     }
     match route {
-        Ok(route) if is_linearizable && route.next() == Next::Look => {
+        Ok(route) if is_linearizable && route.next() == Next::ReadStore => {
             read_store(cluster, hooks, member, origin, route, true);
         }
         Ok(route) => advance(cluster, hooks, member, origin, route),
@@ -212,9 +212,11 @@ pub fn advance(
         return;
     }
     match route.next() {
-        Next::Ask => submit_to_consensus(cluster, hooks, member, origin, route),
-        Next::Look if route.values().is_waiting() => load(cluster, hooks, member, origin, route),
-        Next::Look => read_store(cluster, hooks, member, origin, route, false),
+        Next::Consensus => submit_to_consensus(cluster, hooks, member, origin, route),
+        Next::ReadStore if route.values().is_waiting() => {
+            load(cluster, hooks, member, origin, route)
+        }
+        Next::ReadStore => read_store(cluster, hooks, member, origin, route, false),
         Next::Verify => passwords::await_password(cluster, hooks, member, origin, route),
         Next::Send => hooks.callers.on_page(cluster, hooks.checker, member, origin, route),
         Next::Done if matches!(origin, CallOrigin::SlowRead(_)) => {
@@ -304,9 +306,8 @@ fn read_store(
             true
         }
     };
-    let result = backend_reads::step(|| {
-        route.read_store_within(&running.store, find, || view, &limits, reserve)
-    });
+    let result =
+        backend_reads::step(|| route.read_store(&running.store, find, || view, &limits, reserve));
     if lacks_memory {
         cluster.report(hooks.checker.on_small_read_queued(cluster, member));
     }
@@ -322,10 +323,10 @@ fn read_store(
             return backend_reads::exit(cluster, hooks, member, error);
         }
     }
-    if lacks_index && route.next() != Next::Ask {
+    if lacks_index && route.next() != Next::Consensus {
         cluster.report(hooks.checker.on_local_read(cluster, member));
     }
-    if route.next() == Next::Look {
+    if route.next() == Next::ReadStore {
         cluster.out.count(Counter::SteppedReads);
         if let CallOrigin::SlowRead(number) = origin {
             return slow_readers::suspend(cluster, hooks, member, number, route);

@@ -78,7 +78,7 @@ impl Snapshots {
         snapshot_files: SnapshotFiles,
     ) -> Self {
         let identity = Identity { cluster: CLUSTER, member: id(member) };
-        let mut snapshotter = Snapshotter::new(identity, chunk_bytes, snapshot_files, None);
+        let mut snapshotter = Snapshotter::new(identity, chunk_bytes, snapshot_files);
         if let Some((recent, bytes)) = cache {
             snapshotter = snapshotter.caching(recent, bytes);
         }
@@ -238,7 +238,7 @@ fn capture(
     let running = cluster.hosts[member].running().expect("it has an order");
     let Snapshots { snapshotter, values, .. } = &mut running.snapshots;
     let captured =
-        backend_reads::step(|| snapshotter.capture_with(&running.store, outgoing, offset, values))?;
+        backend_reads::step(|| snapshotter.capture(&running.store, outgoing, offset, values))?;
     if values.is_waiting() {
         activities::observe(cluster, member);
         return Ok(Poll::Pending);

@@ -117,7 +117,7 @@ pub fn tick(cluster: &mut Cluster, member: usize) {
     let mut frames = Vec::new();
     let uplink = Uplink::of(running.peer_links.values().map(|link| link.channel.uplink()));
     for (peer, link) in &mut running.peer_links {
-        let status = link.channel.tick_on(uplink, now);
+        let status = link.channel.tick(uplink, now);
         frames.extend(std::iter::from_fn(|| link.route.zip(next_frame(&mut link.channel, now))));
         running.consensus.report_channel(id(*peer), status);
         running.observing.iter_mut().for_each(|it| it.observer.on_channel(id(*peer), status));

@@ -82,7 +82,7 @@ pub fn applier(cluster: &Cluster, member: usize) -> Applier {
     let keys = cluster.plan.settings.apply_step_keys;
     applier.budget = limit(cluster, member, keys, "apply step", &[1, 2, 5, 1000])
         .map_or(usize::MAX, |keys| keys as usize);
-    applier.inline_bytes = Some(inline_bytes(cluster, member));
+    applier.inline_bytes = inline_bytes(cluster, member);
     applier
 }
 

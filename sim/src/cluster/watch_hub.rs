@@ -60,13 +60,9 @@ impl StoreAccess for MeteredStore<'_> {
         self.store.now()
     }
 
-    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
-        self.store.read(fetch, audience)
-    }
-
-    fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
         let values = if self.defers_loads { values } else { &mut Values::default() };
-        let read = fetch.read_omitting(|| self.store, audience, self.inline_bytes, values);
+        let read = fetch.read(|| self.store, audience, self.inline_bytes, values);
         if let Fetched::Ready(WatchInput::History(past))
         | Fetched::Omitting(WatchInput::History(past), _) = &read
         {
@@ -160,13 +156,12 @@ pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
         progress: Ticks((settings.watch_progress_interval / TICK).max(1)),
         leaderless: Ticks((3 * settings.election_timeout / TICK).max(1)),
         seed: cluster.keyed_rng("hub").of(member as u64).of(cluster.hosts[member].boots).number(),
-        planted: None,
     }
 }
 
 /// An empty backlog, with the limit of the plan.
 pub fn backlog(cluster: &Cluster) -> Backlog {
-    Backlog::new(cluster.plan.settings.watch_backlog_bytes as usize, None)
+    Backlog::new(cluster.plan.settings.watch_backlog_bytes as usize)
 }
 
 /// Passes the applier's changes to the hub, unless its backlog is closed.

@@ -184,7 +184,7 @@ fn check_remaining_log(
         // The repair has not begun yet.
         Err(_) if host.needs_repair && !host.repaired => return Ok(None),
         Err(corruption) if host.needs_repair => {
-            let repair = wal::plan_repair(&data.log, cluster.layout(), data.stored(), &corruption);
+            let repair = wal::plan_repair(&data.log, data.stored(), &corruption);
             let repair = match repair {
                 Ok(repair) => repair,
                 // The record of what it acknowledged was only in writes that a killed process left

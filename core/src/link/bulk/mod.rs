@@ -229,11 +229,6 @@ impl Channel {
         self.reassembly.add(process, fragment, now)
     }
 
-    /// Gives up on a peer that has made no progress, and returns the status. Call it every tick.
-    pub fn tick(&mut self, now: Duration) -> ChannelStatus {
-        self.tick_on(self.uplink(), now)
-    }
-
     /// Returns what the member's other channels need to know about this one.
     #[doc(hidden)]
     #[must_use]
@@ -241,10 +236,10 @@ impl Channel {
         if self.is_connected { self.window.uplink() } else { Uplink::default() }
     }
 
-    /// Like [`Self::tick`], for one of several channels. `uplink` combines their states before any
-    /// of them gets this tick.
+    /// Gives up on a peer that has made no progress, and returns the status. Call it every tick.
+    /// `uplink` combines the states of all the member's channels before any of them gets this tick.
     #[doc(hidden)]
-    pub fn tick_on(&mut self, uplink: Uplink, now: Duration) -> ChannelStatus {
+    pub fn tick(&mut self, uplink: Uplink, now: Duration) -> ChannelStatus {
         self.window.tick(uplink, now);
         let status = ChannelStatus {
             is_connected: self.is_connected,

@@ -75,7 +75,7 @@ fn share(
                 channel.on_ack(ack, now);
             }
             if millis % 10 == 0 {
-                channel.tick_on(uplink, now);
+                channel.tick(uplink, now);
             }
             while let Some(frame) = channel.next_frame(now) {
                 match frame {
@@ -196,7 +196,7 @@ fn an_outage_drops_the_queue_only_after_a_minute_or_a_restart() {
         let (mut channel, now) = (connected(), Duration::from_secs(seconds));
         channel.disconnect();
         assert!(channel.push(append(1, 10), START));
-        assert_eq!(channel.tick(now).transit.is_some(), seconds < 70);
+        assert_eq!(channel.tick(channel.uplink(), now).transit.is_some(), seconds < 70);
         channel.connect(Some(process), now);
         assert_eq!(drain(&mut channel, now).len(), usize::from(resumes));
     }

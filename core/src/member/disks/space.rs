@@ -46,8 +46,7 @@ impl SpaceState {
     /// A paused member starts a snapshot only if it fits beside the reserve. That snapshot is then
     /// much smaller than the member's store, so it frees space. Later chunks are exempt, because
     /// the snapshot's own file may have caused the pause.
-    #[must_use]
-    pub fn free_for_snapshot(self, data: DiskSpace, wal: DiskSpace, offset: u64) -> u64 {
+    fn free_for_snapshot(self, data: DiskSpace, wal: DiskSpace, offset: u64) -> u64 {
         if !self.pauses_appends() || offset > 0 {
             data.free
         } else if wal.usable() > 0 {

@@ -29,7 +29,7 @@ pub use self::summary::Summary;
 
 use self::pages::{Pages, Tree};
 use self::tables::{Table, tables};
-use super::mvcc::{Scope, Stored, blocking};
+use super::mvcc::{Scope, Stored};
 use super::{Kind, Pin, Revision, Store, Values};
 
 /// The bucket with all revisions of all keys.
@@ -92,19 +92,9 @@ impl Backup {
         self.stage == Stage::Counting
     }
 
-    /// Processes about `budget` bytes of records. `store` is the current state of the store being
-    /// backed up.
-    pub fn step(&mut self, store: &Store, budget: usize) -> BackupStep {
-        blocking(|values| self.step_with(store, budget, values))
-    }
-
-    /// Like [`Self::step`], but returns nothing if `values` must be loaded first.
-    pub fn step_with(
-        &mut self,
-        store: &Store,
-        budget: usize,
-        values: &mut Values,
-    ) -> Poll<BackupStep> {
+    /// Processes about `budget` bytes of records, unless `values` must be loaded first. `store` is the
+    /// current state of the store being backed up.
+    pub fn step(&mut self, store: &Store, budget: usize, values: &mut Values) -> Poll<BackupStep> {
         if self.stage == Stage::Done {
             return Poll::Ready(BackupStep::Done);
         }

@@ -70,16 +70,8 @@ impl Store {
     }
 
     /// Like [`Store::restore`], but leaves the values in the backup, which must not change. A later
-    /// read error panics.
+    /// read error calls `abort`.
     pub fn open_backup<F: ReadAt + Send + Sync + 'static>(
-        database: Database<F>,
-        restoration: Restoration,
-    ) -> Result<Self, Damage> {
-        Self::open_backup_or(database, restoration, |error| panic!("{error}"))
-    }
-
-    /// Like [`Store::open_backup`], but a later read error calls `abort`.
-    pub fn open_backup_or<F: ReadAt + Send + Sync + 'static>(
         database: Database<F>,
         restoration: Restoration,
         abort: fn(Damage) -> !,

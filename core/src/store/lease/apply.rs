@@ -19,7 +19,6 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::wire::{LeaseCheckpoint, LeaseEnd, LeaseRemaining};
 use crate::api::{Refusal, Response};
-use crate::compat::eager;
 use crate::store::effects::{Fact, Outcome, Recorder};
 use crate::store::rows::Row;
 use crate::store::write::{Context, DeleteBatch, Writer};
@@ -107,7 +106,6 @@ impl Writer<'_> {
             let victims = DeleteBatch::of(self.leases.remaining_keys(id).map(live), cx);
             self.delete_all(&victims, None, cx);
         }
-        ready!(eager::fetch_omitted(self.space, cx));
         self.leases.revoke(id);
         let row = span.row(id);
         self.tally.remove_row(&row);

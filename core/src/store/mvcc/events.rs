@@ -68,15 +68,6 @@ impl Selection {
         Self { from, to, budget, last: None, next: None, changes: Vec::new(), archive: None }
     }
 
-    /// Returns the change at which the previous key-values to load exceed `bytes`, and its key.
-    pub fn exceeds(&self, bytes: usize) -> Option<(Revision, &[u8])> {
-        let mut total = 0;
-        self.changes.iter().find_map(|((at, stored), previous)| {
-            total += previous.as_ref().filter(|(_, previous)| previous.is_archived())?.1.len();
-            (total > bytes).then(|| (*at, stored.key()))
-        })
-    }
-
     /// Leaves the previous key-values beyond the first `bytes` in the store.
     pub fn omit_previous(&mut self, bytes: usize) -> OmittedPrevious {
         let (mut omitted, mut total) = (OmittedPrevious::default(), 0);

@@ -46,22 +46,16 @@ enum Stage {
 }
 
 impl TxnCursor {
-    /// Estimates the bytes that the read holds and does not share with the store.
-    pub(crate) fn memory(&self) -> usize {
-        self.memory_with(Cursor::memory)
-    }
-
-    /// Like [`Self::memory`], but for the end of the current range.
+    /// Estimates the bytes that the read will hold at the end of the current range, and not share
+    /// with the store.
     pub(crate) fn expected_memory(&self) -> usize {
-        self.memory_with(Cursor::expected_memory)
-    }
-
-    fn memory_with(&self, of_range: fn(&Cursor) -> usize) -> usize {
         match &self.stage {
             Stage::Comparing(..) => 0,
-            Stage::Reading(_, results, range) => {
-                results.iter().map(Found::memory).chain(range.iter().map(of_range)).sum()
-            }
+            Stage::Reading(_, results, range) => results
+                .iter()
+                .map(Found::memory)
+                .chain(range.iter().map(Cursor::expected_memory))
+                .sum(),
         }
     }
 }

@@ -53,7 +53,7 @@ impl LockHarness {
     pub fn begin(&mut self, client: &'static str, request: Request) {
         narrate!("{client} calls {}", brief(&request));
         self.watches.remove(client);
-        self.calls.insert(client, LockTask::new(request, None));
+        self.calls.insert(client, LockTask::new(request));
     }
 
     pub fn lock(&mut self, client: &'static str, lease: i64) {

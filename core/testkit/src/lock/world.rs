@@ -82,7 +82,7 @@ fn step(harness: &mut LockHarness, client: &'static str, value: Option<&str>) {
 
 fn run_call(harness: &mut LockHarness, request: Request) {
     narrate!("another client calls {}", brief(&request));
-    let mut call = LockTask::new(request, None);
+    let mut call = LockTask::new(request);
     while harness.advance("somebody", &mut call) {}
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::api::etcdserverpb::Member;
+use quorate_core::link::TimeoutScale;
 use quorate_core::migration::{Action, Log, Participant, Stage, Status};
 use quorate_core::types::{LogId, NodeId, Ticks};
 
@@ -46,11 +47,11 @@ pub struct Process {
 impl Process {
     pub fn start(own: Status, committed: LogId) -> Self {
         let (real, conversion) = if own.stage() >= Stage::Offered {
-            (Participant::resume(own.clone(), committed), Conversion::Done)
+            (Participant::resume(own.clone(), committed, TimeoutScale::default()), Conversion::Done)
         } else if lacks(&own.log, committed) {
-            (Participant::new(own.clone(), committed), Conversion::Failed)
+            (Participant::new(own.clone(), committed, TimeoutScale::default()), Conversion::Failed)
         } else {
-            (Participant::new(own.clone(), committed), Conversion::Pending)
+            (Participant::new(own.clone(), committed, TimeoutScale::default()), Conversion::Pending)
         };
         Self {
             real,

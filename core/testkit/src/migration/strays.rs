@@ -1,6 +1,7 @@
 //! Statuses that no healthy peer sends, and states that few migrations reach.
 
 use quorate_core::api::etcdserverpb::Member;
+use quorate_core::link::TimeoutScale;
 use quorate_core::migration::{Action, Ballot, Log, Participant, Stage, Status, Voters};
 use quorate_core::random::Random;
 use quorate_core::types::{Index, LogId, NodeId, Term, Ticks};
@@ -128,7 +129,7 @@ fn flood() {
             Vec::from_iter((owner > 1).then(|| Member { id: owner, ..Member::default() }));
         Status::fenced(CLUSTER, Log { owner, term: 2, index: owner, members, ..Log::default() })
     };
-    let mut member = Participant::resume(status(1), LogId::default());
+    let mut member = Participant::resume(status(1), LogId::default(), TimeoutScale::default());
     let peers = 2..2 + 2 * MAX_PEERS as u64;
     peers.clone().for_each(|peer| _ = member.on_request(&status(peer)));
     expect_eq!(member.contacts().count(), MAX_PEERS, "the peers after many requests");

@@ -83,7 +83,6 @@ impl Cluster {
             window: pick(&[1, 4, 1000]) as usize,
             retention: pick(&[1, 1000]) as usize,
             seed,
-            planted: None,
         };
         let bounds = Bounds {
             applying: pick(&[2, 1000]),

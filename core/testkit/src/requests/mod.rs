@@ -141,7 +141,6 @@ impl Cluster {
             retention: 1000,
             forwards: pick(&[3, 1000, 1000]) as usize,
             seed,
-            planted: None,
         };
         let bounds = Bounds { unapplied: pick(&[0, 1 << 20, 1 << 20]), ..Bounds::REAL };
         let (initial_members, spare) =

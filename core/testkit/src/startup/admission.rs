@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_core::link::TimeoutScale;
 use quorate_core::random::Random;
 use quorate_core::startup::{
     self, Admission, AdmissionState, HandshakeError, PeerProcesses, Refusal, Started,
@@ -63,8 +64,8 @@ impl<'a> World<'a> {
         Self {
             peers: (1..=MAX_ID).map(NodeId).map(processes).collect(),
             random,
-            admission: Admission::new(started, None),
-            processes: PeerProcesses::new(started),
+            admission: Admission::new(started, TimeoutScale::default()),
+            processes: PeerProcesses::new(started, TimeoutScale::default()),
             disk,
             model: Model::new(outcome, started, lineage),
             odds,
@@ -198,7 +199,7 @@ impl<'a> World<'a> {
         let Self { admission, processes, model, random, .. } = self;
         let peer = theirs.id;
         if peer != OWN {
-            let sent = admission.hello(peer, &model.store).with_connection(processes);
+            let sent = admission.hello(peer, &model.store, processes.connected(peer));
             let expected = model.side(peer).hello(Identity { member: peer, ..IDENTITY });
             expect_eq!(sent, expected, "the handshake for member {peer}");
         }

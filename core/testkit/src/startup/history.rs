@@ -10,7 +10,7 @@ use quorate_core::api::wire::{Command, MemberChange, Voters};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request::bootstrap_command;
-use quorate_core::store::{Image, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Image, Store};
 use quorate_core::types::{Index, NodeId, Term};
 
 use super::OWN;
@@ -35,7 +35,7 @@ impl History {
         let (mut store, mut rows) = (Store::new(), harness::Disk::new());
         let mut history =
             Self { entries: Vec::new(), stores: vec![store.clone()], rows: vec![rows.clone()] };
-        let mut image = Image::new(None);
+        let mut image = Image::new(FULL_BATCH_BYTES);
         for _ in 0..LENGTH {
             let entry = next_entry(&store, random);
             image.push(store.replay(&entry).rows);

@@ -13,7 +13,7 @@ use crate::faults::one_in;
 use crate::store::harness::pick;
 
 const RETRY_TICKS: u64 = 20;
-const TIMEOUT_TICKS: u64 = 100;
+const TIMEOUT_TICKS: u64 = 200;
 
 pub struct Joining {
     peers: BTreeMap<NodeId, Peer>,

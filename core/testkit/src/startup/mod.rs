@@ -23,4 +23,4 @@ use quorate_core::wal::{Identity, Layout};
 const OWN: NodeId = NodeId(1);
 const IDENTITY: Identity = Identity { cluster: ClusterId(0xc1), member: OWN };
 const OTHER_CLUSTER: ClusterId = ClusterId(0xc2);
-const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
+const LAYOUT: Layout = Layout { segment_size: 4096 };

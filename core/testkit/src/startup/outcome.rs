@@ -218,8 +218,7 @@ fn repair(
     fail_if(scenario.wal == WalState::StrayFile, "StrayFile")?;
     let applied = if scenario.backend == Health::Intact { scenario.applied } else { 0 };
     let store = &history.stores[applied];
-    let repair =
-        wal::plan_repair(disk, LAYOUT, store.applied(), corruption).map_err(|_| "StateLost")?;
+    let repair = wal::plan_repair(disk, store.applied(), corruption).map_err(|_| "StateLost")?;
     let has_peers = scenario.options.names_peers || store.configuration().all().count() > 1;
     fail_if(repair.lost.is_some() && !has_peers, "StateLost")?;
     let mut repaired = disk.clone();

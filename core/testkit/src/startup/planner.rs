@@ -6,10 +6,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use quorate_core::api::etcdserverpb::Member;
 use quorate_core::random::Random;
 use quorate_core::startup::{
     self, Area, Incarnation, Operation, Planner, RunningCluster, StartError, Started, Step,
 };
+use quorate_core::types::NodeId;
 use quorate_core::wal::{self, FileOp, Found, Identity};
 
 use super::directory::{DataDirectory, Health};
@@ -79,8 +81,11 @@ impl Startup {
         dir.is_backend_open = false;
         let mut planner = Planner::new(scenario.options, Incarnation(NEW_DIRECTORY), TOKEN);
         let (mut events, mut operations) = (Vec::new(), Vec::new());
+        let advertised = |members: &[Member]| {
+            members.iter().map(|it| NodeId(it.id)).filter(|id| *id == scenario.advertised).collect()
+        };
         for _ in 0..100 {
-            match planner.step(&mut dir, |member| member.id == scenario.advertised.0) {
+            match planner.step(&mut dir, advertised) {
                 Ok(Step::Execute(batch)) => {
                     for operation in batch {
                         dir.execute(&operation);

@@ -154,8 +154,8 @@ impl Scenario {
     fn write_wal(&self, disk: &mut Disk, history: &History, random: &mut Random) {
         let mut ops = Vec::new();
         match self.base {
-            0 => Wal::create_empty(IDENTITY, LAYOUT, &mut ops),
-            base => Wal::create_behind(IDENTITY, LAYOUT, history.stores[base].applied(), &mut ops),
+            0 => Wal::create_empty(IDENTITY, &mut ops),
+            base => Wal::create_behind(IDENTITY, history.stores[base].applied(), &mut ops),
         }
         disk.run_all(&ops);
         let Ok(Found::Log(mut log)) = wal::recover(disk, LAYOUT) else { panic!("no new WAL") };

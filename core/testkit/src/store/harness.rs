@@ -17,8 +17,8 @@ use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request::RequestOutcome;
 use quorate_core::store::{
-    Batch, Damage, Detail, Effects, Image, InParts, Left, Loader, Revision, Row, Step, Store,
-    TxnStep,
+    Batch, Damage, Detail, Effects, FULL_BATCH_BYTES, Image, InParts, Left, Loader, Revision, Row,
+    Step, Store, TxnStep,
 };
 use quorate_core::types::{Index, NodeId, RequestId, Term};
 
@@ -44,7 +44,7 @@ impl Node {
     }
 
     pub fn named(name: &'static str) -> Self {
-        let (store, image) = (Store::new(), Image::new(None));
+        let (store, image) = (Store::new(), Image::new(FULL_BATCH_BYTES));
         Self { name, store, image, disk: Disk::new(), log: Vec::new() }
     }
 

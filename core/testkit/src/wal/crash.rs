@@ -101,7 +101,7 @@ impl Run {
 
     fn create(&mut self) -> Outcome {
         self.planned = Some(Model::bootstrapped());
-        let ops = creation(self.layout);
+        let ops = creation();
         self.execute(&ops)
     }
 

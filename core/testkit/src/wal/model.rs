@@ -36,7 +36,7 @@ pub struct EntrySizes {
 }
 
 pub fn layout(segment_size: u64) -> Layout {
-    Layout { segment_size, planted: None }
+    Layout { segment_size }
 }
 
 pub fn id(index: u64, term: u64) -> LogId {
@@ -59,16 +59,16 @@ pub fn write(number: u64, hard: HardState, entries: Vec<Entry>) -> Write {
     Write { number, hard, entries, discard: None }
 }
 
-pub fn creation(layout: Layout) -> Vec<FileOp> {
+pub fn creation() -> Vec<FileOp> {
     let mut ops = Vec::new();
-    Wal::create(IDENTITY, layout, bootstrap_entry(), &mut ops);
+    Wal::create(IDENTITY, bootstrap_entry(), &mut ops);
     ops
 }
 
 /// Creates and opens a WAL that holds the bootstrap entry.
 pub fn bootstrapped(layout: Layout) -> (Disk, Wal) {
     let mut disk = Disk::default();
-    disk.run_all(&creation(layout));
+    disk.run_all(&creation());
     let wal = reopen(&mut disk, layout).wal;
     (disk, wal)
 }

@@ -21,7 +21,7 @@ struct History {
 
 impl History {
     fn new(random: &mut Random) -> Self {
-        let layout = Layout { segment_size: 1024 << random.below(5), planted: None };
+        let layout = Layout { segment_size: 1024 << random.below(5) };
         let (mut disk, mut wal) = bootstrapped(layout);
         let mut states = vec![Model::bootstrapped()];
         for number in 1..=3 + random.below(30) {
@@ -122,7 +122,7 @@ fn repair(
             Err(error) => error,
         };
         narrate!("repair, with the store at {stored}: {error}");
-        let planned = plan_repair(disk, history.layout, stored, &error).ok()?;
+        let planned = plan_repair(disk, stored, &error).ok()?;
         expect_eq!(planned.identity, IDENTITY, "the identity of the repaired WAL");
         let crash = usize::try_from(random.below(2 * planned.plan.len() as u64)).unwrap();
         for (at, op) in planned.plan.iter().enumerate() {
@@ -242,7 +242,7 @@ fn corrupt_temporarily(history: &History, mut disk: Disk, stored: LogId, random:
     let intact = disk.clone();
     let name = corrupt(&mut disk, random);
     let Err(error) = recover(&disk, history.layout) else { return };
-    let Ok(planned) = plan_repair(&disk, history.layout, stored, &error) else { return };
+    let Ok(planned) = plan_repair(&disk, stored, &error) else { return };
     let done = usize::try_from(random.below(planned.plan.len() as u64)).unwrap();
     disk.run_all(&planned.plan[..done]);
     if !disk.names().contains(&name) {

@@ -34,7 +34,6 @@ pub const SETTINGS: Settings = Settings {
     progress: Ticks(100),
     leaderless: Ticks(300),
     seed: 1,
-    planted: None,
 };
 
 pub struct Rig {

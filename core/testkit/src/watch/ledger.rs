@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::store::{Detail, Kind, Record, Revision, Store, Written};
-use quorate_core::watch::{Audience, Fetch, HistoryChunk, StoreAccess, WatchInput};
+use quorate_core::store::{Detail, Kind, Record, Revision, Store, Values, Written};
+use quorate_core::watch::{Audience, Fetch, Fetched, HistoryChunk, StoreAccess, WatchInput};
 
 /// What one transaction does to a key.
 #[derive(Clone, Debug)]
@@ -104,7 +104,13 @@ impl StoreAccess for Ledger {
         [now, WatchInput::auth(&Store::new())]
     }
 
-    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>, _: &mut Values) -> Fetched {
+        Fetched::Ready(self.history(fetch, audience))
+    }
+}
+
+impl Ledger {
+    fn history(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
         let Fetch { from, to, budget } = fetch;
         assert!(from <= to && to <= self.current(), "no history: {fetch:?}");
         self.reads.update(|reads| reads + 1);

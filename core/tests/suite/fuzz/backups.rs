@@ -1,7 +1,7 @@
 //! Fuzzes backup files in etcd's database format.
 
 use bytes::Bytes;
-use quorate_core::store::{BackupStep, Database, Restoration, Store, Summary};
+use quorate_core::store::{BackupStep, Database, Restoration, Store, Summary, blocking};
 use quorate_reached::fuzz::Fuzz;
 
 use super::rows::{exercise, stores};
@@ -13,7 +13,7 @@ const META: std::ops::Range<usize> = 16..72;
 fn backup_of(store: &Store) -> Vec<u8> {
     let (mut backup, mut file) = (store.back_up(), Vec::new());
     loop {
-        match backup.step(store, usize::MAX) {
+        match blocking(|values| backup.step(store, usize::MAX, values)) {
             BackupStep::Counting => {}
             BackupStep::Part(part, _) => file.extend(part),
             BackupStep::Replaced => panic!("the store was not replaced"),

@@ -9,7 +9,7 @@ use quorate_testkit::wal::model::{EntrySizes, Model, entry, grown, reopen, run, 
 use crate::wal::forge::forge;
 
 const SEGMENT: usize = 2048;
-const LAYOUT: Layout = Layout { segment_size: SEGMENT as u64, planted: None };
+const LAYOUT: Layout = Layout { segment_size: SEGMENT as u64 };
 const PROMISED: &str = "promised.wal";
 
 /// Splits an input into WAL segments. A trailing sector may be `promised.wal`, the record of lost
@@ -42,7 +42,7 @@ fn logs() -> Vec<Vec<u8>> {
         let names = disk.names();
         disk.flip(&names[0], SECTOR + 40, 1);
         if let Err(error) = recover(&disk, LAYOUT)
-            && let Ok(planned) = plan_repair(&disk, LAYOUT, LogId::default(), &error)
+            && let Ok(planned) = plan_repair(&disk, LogId::default(), &error)
         {
             disk.run_all(&planned.plan);
             all.push(joined(&disk));
@@ -87,7 +87,7 @@ fn check_reopen_and_append(disk: &mut Disk, log: &Recovered) {
 /// Checks that a corrupted WAL is either left alone or replaced by a valid one.
 fn check_repair(disk: &mut Disk, error: &Damage) {
     assert!(!error.to_string().is_empty());
-    if let Ok(planned) = plan_repair(disk, LAYOUT, LogId::default(), error) {
+    if let Ok(planned) = plan_repair(disk, LogId::default(), error) {
         disk.run_all(&planned.plan);
         let repaired = reopen(disk, LAYOUT);
         assert_eq!((repaired.identity, repaired.promised), (planned.identity, planned.lost));

@@ -10,7 +10,7 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, V2Change, V2Put, v2_change};
 use quorate_core::digest::Digest;
-use quorate_core::store::{Loader, Reader, Store};
+use quorate_core::store::{Loader, Reader, Store, blocking};
 use quorate_core::types::ClusterId;
 use quorate_reached::fuzz::Fuzz;
 use quorate_testkit::store::harness::{
@@ -148,9 +148,9 @@ pub fn exercise(mut store: Store) {
 
 fn parts(store: &Store) -> Vec<Bytes> {
     let mut capture = store.capture(CLUSTER);
-    let mut parts = vec![capture.next(store, 300)];
+    let mut parts = vec![blocking(|values| capture.next(store, 300, values))];
     while !parts[parts.len() - 1].last {
-        parts.push(capture.next(store, 300));
+        parts.push(blocking(|values| capture.next(store, 300, values)));
     }
     parts.into_iter().map(|part| part.bytes).collect()
 }

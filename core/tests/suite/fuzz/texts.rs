@@ -72,7 +72,7 @@ fn fuzz_names() {
             disk.replace(name, Vec::new());
         }
         let _ = owner(&disk);
-        let _ = recover(&disk, Layout { segment_size: 4096, planted: None });
+        let _ = recover(&disk, Layout { segment_size: 4096 });
         let _ = SnapshotFiles::open(&disk);
     });
 }

@@ -144,7 +144,7 @@ fn a_retried_call_keeps_its_queue_position() {
 
 #[test]
 fn a_failed_lease_grant_needs_no_revoke() {
-    let mut call = LockTask::new(Request::Lock(LockRequest { name: "l".into(), lease: 0 }), None);
+    let mut call = LockTask::new(Request::Lock(LockRequest { name: "l".into(), lease: 0 }));
     call.admitted(Ok(()));
     call.on_response(Err(Unavailable::NoLeader.into()));
     call.on_sent(true);
@@ -156,7 +156,7 @@ fn a_call_canceled_or_rejected_before_admission_does_nothing() {
     let lock = Request::Lock(LockRequest { name: "l".into(), lease: 10 });
     let observe = Request::Observe(LeaderRequest { name: "e".into() });
     for request in [lock, observe, Request::Unlock(UnlockRequest { key: "l/a".into() })] {
-        let [mut canceled, mut rejected] = [(); 2].map(|()| LockTask::new(request.clone(), None));
+        let [mut canceled, mut rejected] = [(); 2].map(|()| LockTask::new(request.clone()));
         assert!(matches!(canceled.next(), Next::Admit(_)), "{request:?}");
         canceled.give_up();
         rejected.admitted(Err(Unavailable::TooManyRequests));
@@ -173,7 +173,7 @@ fn calls_with_one_lease_put_their_key_twice_at_most() {
     harness.lock("a", 10);
     harness.run();
     let request = || Request::Lock(LockRequest { name: "l".into(), lease: 11 });
-    let mut calls: Vec<LockTask> = (0..20).map(|_| LockTask::new(request(), None)).collect();
+    let mut calls: Vec<LockTask> = (0..20).map(|_| LockTask::new(request())).collect();
     let mut in_turns = |harness: &mut LockHarness| {
         for _ in 0..50 {
             for call in &mut calls {

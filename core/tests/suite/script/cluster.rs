@@ -100,7 +100,6 @@ impl Cluster {
             retention: RETENTION_BYTES,
             forwards: FORWARDS,
             seed: 0,
-            planted: None,
         };
         while let Ok(word) = words.next() {
             match word.split_once('=') {

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::wal::{self, Damage, FileOp, Found, Layout, ReadDisk, Recovered, SECTOR};
 
-pub const LAYOUT: Layout = Layout { segment_size: 1 << 16, planted: None };
+pub const LAYOUT: Layout = Layout { segment_size: 1 << 16 };
 
 /// Files as they are after the last sync.
 #[derive(Default)]

@@ -30,7 +30,7 @@ use quorate_core::store::{Held, Row, Step, Store};
 use quorate_core::types::{HardState, Index, LeaseCounts, LeaseId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::{Identity, Receipt, Recovered, Wal, Write};
 
-use super::disk::{Disk, LAYOUT};
+use super::disk::Disk;
 use super::snapshots::{self, Snapshots};
 use super::watch::{self, Watches};
 use super::{Words, number};
@@ -76,7 +76,7 @@ impl Node {
         let first_entry = Entry { index: Index(1), term: Term(1), command };
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
         let identity = Identity { cluster: config.cluster, member: config.id };
-        Wal::create(identity, LAYOUT, first_entry, &mut plan);
+        Wal::create(identity, first_entry, &mut plan);
         disk.execute(plan);
         Self::start(config, disk, (Store::new(), Vec::new()), Disk::default(), None)
     }
@@ -85,7 +85,7 @@ impl Node {
     pub fn join(config: Config) -> Self {
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
         let identity = Identity { cluster: config.cluster, member: config.id };
-        Wal::create_empty(identity, LAYOUT, &mut plan);
+        Wal::create_empty(identity, &mut plan);
         disk.execute(plan);
         Self::start(config, disk, (Store::new(), Vec::new()), Disk::default(), None)
     }
@@ -478,7 +478,7 @@ fn log(Recovered { hard, base, entries, .. }: &Recovered) -> String {
 
 fn view(view: &View) -> String {
     let View { term, vote, role, leader, commit, applied, base, last, durable, .. } = view;
-    let View { pending, leases, alone, .. } = view;
+    let View { pending, leases, is_sole_voter: alone, .. } = view;
     let LeaseCounts { renewed, expired } = leases;
     let name = |node: &Option<NodeId>| node.map_or("-".to_string(), |node| node.to_string());
     let (vote, leader) = (name(vote), name(leader));

@@ -12,7 +12,7 @@ use quorate_core::member::Input;
 use quorate_core::snap::Order;
 use quorate_core::snap::{Opening, SnapshotFiles, SnapshotSpace};
 use quorate_core::snapshotter::Snapshotter;
-use quorate_core::store::{Loader, Reader, Store};
+use quorate_core::store::{Loader, Reader, Store, Values};
 use quorate_core::types::{ClusterId, LogId};
 use quorate_core::wal::Identity;
 
@@ -38,7 +38,7 @@ impl Snapshots {
     pub fn start(identity: Identity, mut files: Disk) -> Self {
         files.execute(SnapshotFiles::drafts(&files).expect("readable files"));
         let snapshot_files = SnapshotFiles::open(&files).expect("readable files");
-        let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, snapshot_files, None);
+        let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, snapshot_files);
         Self { snapshotter, files, tasks: Vec::new(), install: None, unpersisted: None }
     }
 
@@ -61,7 +61,7 @@ impl Snapshots {
         let mut ops = Vec::new();
         let result = match task {
             Order::Capture { outgoing, offset, .. } => {
-                self.snapshotter.capture(store, outgoing, offset)
+                self.snapshotter.capture(store, outgoing, offset, &mut Values::default())
             }
             Order::Release { outgoing, .. } => {
                 self.snapshotter.release(outgoing);

@@ -14,10 +14,10 @@ use bytes::Bytes;
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::member::Config;
-use quorate_core::store::{Store, Written};
+use quorate_core::store::{Store, Values, Written};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::watch::{
-    Hub, Message, Settings, StoreAccess, StreamId, WatchId, WatchInput, WatchOutput,
+    Fetched, Hub, Message, Settings, StoreAccess, StreamId, WatchId, WatchInput, WatchOutput,
 };
 
 use super::{Words, number};
@@ -49,7 +49,6 @@ impl Watches {
             progress: Ticks(60_000),
             leaderless: Ticks(3 * config.election.0),
             seed: config.seed,
-            planted: None,
         };
         let hub = Hub::new(settings, store.revision(), store.compact_revision());
         let (news, streams, lines) = (Vec::new(), BTreeMap::new(), Vec::new());
@@ -156,7 +155,12 @@ impl Watches {
                     }
                     WatchOutput::End(stream, _) => drop(self.streams.remove(&stream)),
                     WatchOutput::Fetch(fetch) => {
-                        inputs.push_back(store.read(fetch, &self.hub.audience(fetch)));
+                        let read =
+                            store.read(fetch, &self.hub.audience(fetch), &mut Values::default());
+                        let Fetched::Ready(history) = read else {
+                            panic!("nothing is evicted: {read:?}")
+                        };
+                        inputs.push_back(history);
                     }
                 }
             }

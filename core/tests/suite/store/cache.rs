@@ -14,7 +14,7 @@ use quorate_core::random::Random;
 use quorate_core::request::{MAX_TXN_OPS, RequestOutcome, check_txn_at};
 use quorate_core::store::{
     AppliedStep, Applier, BackupStep, Database, HashStep, Restoration, Revision, Store, Values,
-    pair_key,
+    blocking, pair_key,
 };
 use quorate_core::types::{ClusterId, LeaseId};
 use quorate_testkit::backup::full_backup;
@@ -115,7 +115,9 @@ fn draw_action(draw: &mut Draw, revision: i64) -> Action {
 fn assert_same(actual: &Store, expected: &Store, draw: &mut Draw) {
     let range = draw.range(expected.revision());
     assert_eq!(read_in_steps(actual, &range, 2), read_in_steps(expected, &range, 99), "{range:?}");
-    let snapshot = |store: &Store| store.capture(ClusterId(1)).next(store, usize::MAX).bytes;
+    let snapshot = |store: &Store| {
+        blocking(|values| store.capture(ClusterId(1)).next(store, usize::MAX, values)).bytes
+    };
     assert_eq!(snapshot(actual), snapshot(expected));
     let events = |store: &Store| store.events(store.compact_revision(), i64::MAX, 999, all_events);
     assert_eq!(events(actual), events(expected));
@@ -133,13 +135,14 @@ fn results_do_not_depend_on_the_cache_and_no_step_exposes_half_an_entry() {
         let (mut plain, mut cached) = (Node::new(), Cached::new(Node::new(), cache, budget));
         for _ in 0..150 {
             let action = draw_action(&mut draw, plain.store.revision());
-            let step = cached.apply(action.clone(), |cached| {
+            let mut step = cached.apply(action.clone(), |cached| {
                 suspensions += 1;
                 assert_eq!(cached.node.sweep(2), plain.sweep(2));
                 cached.evict();
                 assert_same(&cached.node.store, &plain.store, &mut draw);
                 assert_same(&load(&cached.node.disk).unwrap(), &plain.store, &mut draw);
             });
+            step.load_omitted(&cached.node.store);
             let expected = plain.run(action);
             assert_eq!(step.effects.answers, expected.answers, "seed {seed}");
             assert_eq!(step.effects.events, expected.events, "seed {seed}");
@@ -162,7 +165,7 @@ fn large_requests_take_many_steps_and_read_no_values_that_they_do_not_need() {
         Action::Txn(TxnRequest { compare: vec![exist], ..Default::default() }),
     ] {
         let (mut cached, mut steps) = (Cached::filled(), 1);
-        cached.applier.event_bytes = 0;
+        cached.applier.has_watchers = false;
         let step = cached.apply(action.clone(), |_| steps += 1);
         assert!(steps >= 100, "{steps} steps for {action:?}");
         assert_eq!(cached.reads(), 0, "{action:?}");
@@ -175,7 +178,7 @@ fn an_oversized_response_stops_loading_and_does_not_change_the_effect() {
     let read_and_put = txn([Op::RequestRange(all()), Op::RequestPut(put("a", "b"))]);
     for action in [Action::DeleteRange(delete("k", "l")), read_and_put] {
         let (mut plain, mut cached) = (filled(1000, 100), Cached::filled());
-        (cached.applier.response_bytes, cached.applier.event_bytes) = (5000, 5000);
+        cached.applier.response_bytes = 5000;
         plain.run(action.clone());
         let step = cached.apply(action, |_| {});
         assert_eq!(step.effects.answers[0].1, RequestOutcome::Failed(Unavailable::AnswerTooLarge));
@@ -240,7 +243,7 @@ fn loaded_values_return_to_the_cache_up_to_its_capacity() {
     let store = &mut cached.node.store;
     store.limit_cache(10_000);
     let (mut backup, mut values) = (store.back_up(), Values::deferred());
-    while backup.step_with(store, 1000, &mut values) != Poll::Ready(BackupStep::Done) {
+    while backup.step(store, 1000, &mut values) != Poll::Ready(BackupStep::Done) {
         values.load();
         store.cache(&values);
         assert!(store.cached_bytes() <= 10_000);
@@ -257,7 +260,8 @@ fn a_backup_is_restored_without_holding_its_values() {
     let file = Bytes::from(full_backup(&filled(2000, 3000).store));
     let open = || Database::open(file.clone()).unwrap();
     let whole = Store::restore(&open(), Restoration::default()).unwrap();
-    let streamed = Store::open_backup(open(), Restoration::default()).unwrap();
+    let streamed =
+        Store::open_backup(open(), Restoration::default(), |error| panic!("{error}")).unwrap();
     assert!((1..=1 << 20).contains(&streamed.cached_bytes()));
     assert_eq!(streamed.full_hash(), whole.full_hash());
     assert!(full_backup(&streamed) == full_backup(&whole));

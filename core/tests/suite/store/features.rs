@@ -69,12 +69,13 @@ fn propose(store: &Store, txn: TxnRequest, levels: &[FeatureLevel]) -> Result<()
     if route.may_need_features() {
         route.enable_features(store, &reported)?;
     }
-    if route.next() == Next::Look {
+    if route.next() == Next::ReadStore {
         route.read_store(
             store,
             |_| None,
             || unreachable!("a txn does not read the Raft status"),
             &limits,
+            |_| true,
         )?;
     }
     let proposal = route.consensus_request(

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::{CompactionRequest, PutRequest, RangeReques
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
-use quorate_core::store::{HashStep, Left, Loader, Reader, Step, Store};
+use quorate_core::store::{HashStep, Left, Loader, Reader, Step, Store, blocking};
 use quorate_core::types::{ClusterId, Term};
 
 fn apply(store: &mut Store, action: Action) {
@@ -36,7 +36,12 @@ fn a_read_does_not_continue_in_a_snapshot_from_the_middle_of_a_sweep() {
     assert_eq!((swept.rows.len(), swept.left), (1, Left::More));
 
     let mut reader = Reader::new(ClusterId(1), Loader::new());
-    reader.part(&leader.capture(ClusterId(1)).next(&leader, usize::MAX).bytes).unwrap();
+    reader
+        .part(
+            &blocking(|values| leader.capture(ClusterId(1)).next(&leader, usize::MAX, values))
+                .bytes,
+        )
+        .unwrap();
     let installed = reader.finish(leader.applied()).unwrap();
     assert_eq!(installed.range(&all, Some(range), 10).unwrap_err(), Refusal::Compacted);
     assert_eq!(installed.hash_kv(0, Some(hash), 10).unwrap_err(), Refusal::Compacted);

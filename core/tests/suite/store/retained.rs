@@ -5,7 +5,7 @@ use quorate_core::api::etcdserverpb::{CompactionRequest, RangeRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::random::Random;
 use quorate_core::request::RequestOutcome;
-use quorate_core::store::{BackupStep, Left, Store, StreamStep};
+use quorate_core::store::{BackupStep, Left, Store, StreamStep, blocking};
 use quorate_core::types::ClusterId;
 use quorate_testkit::store::harness::{all, delete, load, put, span};
 
@@ -77,7 +77,7 @@ fn a_snapshot_is_unaffected_by_removal() {
     check_reader(|store| {
         let mut capture = store.capture(ClusterId(1));
         move |store: &Store, out: &mut Vec<u8>| {
-            let chunk = capture.next(store, 400);
+            let chunk = blocking(|values| capture.next(store, 400, values));
             out.extend(chunk.bytes);
             !chunk.last
         }
@@ -89,7 +89,7 @@ fn a_backup_is_unaffected_by_removal() {
     check_reader(|store| {
         let mut backup = store.back_up();
         move |store: &Store, out: &mut Vec<u8>| {
-            let step = backup.step(store, 2000);
+            let step = blocking(|values| backup.step(store, 2000, values));
             if let BackupStep::Part(bytes, _) = &step {
                 out.extend(bytes);
             }
@@ -149,7 +149,7 @@ fn a_range_retains_only_the_versions_that_it_returns() {
 #[test]
 fn large_previous_values_are_spilled_in_bounded_steps() {
     let cached = &mut Cached::new(filled(100, 60_000), 0, 1000);
-    cached.applier.inline_bytes = Some(1000);
+    cached.applier.inline_bytes = 1000;
     let mut step = cached.apply(Action::DeleteRange(delete("k", "l")), |_| {});
     let RequestOutcome::Applied(Ok(partial)) = step.effects.answers.remove(0).1 else { panic!() };
     let message = step.omitted_pairs.remove(0).1.into_message(&partial);

@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use quorate_core::api::Refusal;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::api::wire::command::Action;
-use quorate_core::planted::Bug;
 use quorate_core::random::Random;
-use quorate_core::store::{Image, Left, Loader, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Image, Left, Loader, Store};
 use quorate_core::types::Index;
 use quorate_testkit::store::harness::{
     Disk, Node, all, configuration, delete, entry, keys, load, pick, publish, put, read, write,
@@ -38,7 +37,8 @@ fn mixed_log(seed: u64, entries: u64) -> Vec<Option<Action>> {
 
 /// Returns the backend and the store after each entry.
 fn boundaries(seed: u64, entries: u64) -> Vec<(Disk, Store)> {
-    let (mut store, mut image, mut disk) = (Store::new(), Image::new(None), Disk::new());
+    let (mut store, mut image, mut disk) =
+        (Store::new(), Image::new(FULL_BATCH_BYTES), Disk::new());
     let mut all = Vec::new();
     for (n, action) in mixed_log(seed, entries).into_iter().enumerate() {
         image.push(store.apply(&[entry(n as u64 + 1, action)]).rows);
@@ -79,7 +79,7 @@ fn a_replay_from_any_boundary_ends_in_the_same_store() {
     let (last_disk, last) = boundaries.last().unwrap();
     for (disk, _) in &boundaries {
         let (mut store, mut image, mut disk) =
-            (load(disk).unwrap(), Image::new(None), disk.clone());
+            (load(disk).unwrap(), Image::new(FULL_BATCH_BYTES), disk.clone());
         for n in store.applied().index.0..log.len() as u64 {
             image.push(store.apply(&[entry(n + 1, log[n as usize].clone())]).rows);
         }
@@ -91,7 +91,7 @@ fn a_replay_from_any_boundary_ends_in_the_same_store() {
 
 #[test]
 fn rows_accumulate_until_a_batch_is_taken() {
-    let mut image = Image::new(None);
+    let mut image = Image::new(FULL_BATCH_BYTES);
     let mut store = Store::new();
     let applied = store.apply(&[entry(1, Some(Action::Put(put("a", "1"))))]);
     let bytes: usize = applied.rows.iter().map(|row| row.weight()).sum();
@@ -107,7 +107,7 @@ fn rows_accumulate_until_a_batch_is_taken() {
 
 #[test]
 fn batches_grow_with_the_store() {
-    let (mut store, mut image) = (Store::new(), Image::new(None));
+    let (mut store, mut image) = (Store::new(), Image::new(FULL_BATCH_BYTES));
     let mut sizes = Vec::new();
     for index in 1..=460_000 {
         image.push(store.apply(&[entry(index, Some(Action::Put(put("a", ""))))]).rows);
@@ -124,7 +124,7 @@ fn batches_grow_with_the_store() {
 
 #[test]
 fn commands_that_change_nothing_fill_one_batch_and_not_the_next() {
-    let (store, mut image) = (Store::new(), Image::new(None));
+    let (store, mut image) = (Store::new(), Image::new(FULL_BATCH_BYTES));
     let large = entry(1, Some(Action::Put(put("a", &"v".repeat(1 << 20)))));
     image.note(&vec![large; 32]);
     assert!(image.is_full());
@@ -391,21 +391,13 @@ fn a_gap_in_a_keys_versions_is_corruption_even_if_compacted() {
     assert!(found.contains("stored digest"), "only the digest detects this: {found}");
 }
 
-#[test]
-#[cfg(not(planted))]
-fn a_normal_binary_holds_no_planted_bug() {
-    let mut image = Image::new(Some(Bug::AppliedApartFromData));
-    let store = Store::new();
-    assert_eq!([image.take(&store).len(), image.take(&store).len()], [1, 1]);
-}
-
 /// A crash between the two batches leaves the applied index ahead of the data. The entries in
 /// between are skipped forever, and startup cannot detect it (etcd #13766).
 #[test]
 #[cfg(planted)]
 fn the_planted_bug_skips_entries_after_a_crash() {
-    Bug::activate(Some(Bug::AppliedApartFromData));
-    let mut image = Image::new(None);
+    quorate_core::switch::activate(Some("applied-apart-from-data"));
+    let mut image = Image::new(FULL_BATCH_BYTES);
     let (mut store, mut disk) = (Store::new(), Disk::new());
     let mut apply = |store: &mut Store, index: u64, key: &str| {
         image.push(store.apply(&[entry(index, Some(Action::Put(put(key, ""))))]).rows);

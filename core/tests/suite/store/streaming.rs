@@ -33,12 +33,12 @@ pub fn find(
     let (limits, bypass) = (Limits { page: 50, ..LIMITS }, CacheBypass::default());
     let mut route = Route::new(Call::of_client(Request::Range(range)), false, &limits).unwrap();
     *route.values() = Values::deferred().streaming_after(500);
-    while route.next() == Next::Look {
+    while route.next() == Next::ReadStore {
         let values = route.values();
         values.load();
-        bypass.offer_values(values, || Some(store.cache(values)));
+        bypass.offer(values, || Some(store.cache(values)));
         route
-            .read_store_within(
+            .read_store(
                 store,
                 |_| None,
                 || unreachable!("a range needs no view"),
@@ -182,7 +182,7 @@ fn a_write_loads_nothing_and_its_response_survives_a_compaction_while_it_is_pinn
     ];
     for (action, is_pinned) in actions.iter().flat_map(|it| [(it, true), (it, false)]) {
         let (mut plain, mut cached) = (filled(1000, 100), Cached::filled());
-        cached.applier.inline_bytes = Some(1000);
+        cached.applier.inline_bytes = 1000;
         let mut step = cached.apply(action.clone(), |_| {});
         assert_eq!((cached.reads(), step.lacks_previous), (0, false));
         let expected = plain.run(action.clone());

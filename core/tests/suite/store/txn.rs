@@ -309,13 +309,13 @@ fn kv_26_a_physical_compaction_responds_once_removal_is_durable() {
 
 #[cfg(planted)]
 mod planted {
-    use quorate_core::planted::Bug;
     use quorate_core::store::{HashStep, Loader};
+    use quorate_core::switch;
 
     use super::*;
 
-    fn with(bug: Bug, actions: Vec<Action>) -> Store {
-        Bug::activate(Some(bug));
+    fn with(bug: &'static str, actions: Vec<Action>) -> Store {
+        switch::activate(Some(bug));
         let mut store = Store::new();
         for (n, action) in (1..).zip(actions) {
             store.apply(&[entry(n, Some(action))]);
@@ -331,7 +331,7 @@ mod planted {
     fn a_tombstone_at_the_compact_revision_is_missed() {
         let history =
             vec![Action::Put(put("a", "")), Action::DeleteRange(delete("a", "")), compact(3)];
-        let mut store = with(Bug::TombstoneAtMarkRemoved, history);
+        let mut store = with("tombstone-at-mark-removed", history);
         assert_eq!(store.events(3, 3, 9, harness::all_events).unwrap().changes.len(), 1);
         while store.sweep(9).left == Left::More {}
         assert_eq!(store.events(3, 3, 9, harness::all_events).unwrap().changes.len(), 0);
@@ -341,7 +341,7 @@ mod planted {
     fn a_rejected_transaction_is_partly_applied() {
         let late = ranges(RangeRequest { revision: 99, ..one("a") });
         let txn = Action::Txn(then(vec![puts("a"), late]));
-        assert_eq!(with(Bug::TxnCheckedAsItGoes, vec![txn]).keys(), 1);
+        assert_eq!(with("txn-checked-as-it-goes", vec![txn]).keys(), 1);
     }
 
     #[test]
@@ -349,7 +349,7 @@ mod planted {
         let read = ranges(RangeRequest { revision: 2, ..one("a") });
         let txn = Action::Txn(then(vec![puts("b"), read]));
         let history = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
-        let mut one = with(Bug::CompactedByProgress, history);
+        let mut one = with("compacted-by-progress", history);
         let mut other = one.clone();
         while other.sweep(9).left == Left::More {}
         for store in [&mut one, &mut other] {
@@ -361,7 +361,7 @@ mod planted {
     #[test]
     fn members_hash_what_they_have_not_removed_yet() {
         let history = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
-        let one = with(Bug::HashCountsRemoved, history);
+        let one = with("hash-counts-removed", history);
         let mut other = one.clone();
         while other.sweep(9).left == Left::More {}
         let hash = |store: &Store| match store.hash_kv(3, None, 9) {
@@ -371,9 +371,9 @@ mod planted {
         assert_ne!(hash(&one), hash(&other));
     }
 
-    fn restarted(node: &mut Node, bug: Bug) -> Store {
+    fn restarted(node: &mut Node, bug: &'static str) -> Store {
         node.flush();
-        Bug::activate(Some(bug));
+        switch::activate(Some(bug));
         let mut loader = Loader::new();
         node.disk.iter().for_each(|(key, value)| loader.row(key, value).unwrap());
         loader.finish().unwrap()
@@ -382,12 +382,12 @@ mod planted {
     #[test]
     fn a_restart_derives_the_revision_from_the_newest_record() {
         let mut node = Node::new();
-        Bug::activate(Some(Bug::RevisionFromRecords));
+        switch::activate(Some("revision-from-records"));
         node.put("a", "");
         node.delete("a", "");
         node.compact(3).unwrap();
         while node.sweep(9) == Left::More {}
-        assert!(restarted(&mut node, Bug::RevisionFromRecords).revision() < 3);
+        assert!(restarted(&mut node, "revision-from-records").revision() < 3);
     }
 
     #[test]
@@ -395,15 +395,15 @@ mod planted {
         let mut node = Node::new();
         node.put("a", "");
         node.delete("a", "");
-        assert_eq!(restarted(&mut node, Bug::GenerationsMixed).keys(), 1);
+        assert_eq!(restarted(&mut node, "generations-mixed").keys(), 1);
     }
 
     #[test]
     fn a_restart_forgets_a_compaction() {
         let mut node = Node::new();
-        Bug::activate(Some(Bug::CompactionForgotten));
+        switch::activate(Some("compaction-forgotten"));
         node.put("a", "");
         node.compact(2).unwrap();
-        assert_eq!(restarted(&mut node, Bug::CompactionForgotten).compact_revision(), 0);
+        assert_eq!(restarted(&mut node, "compaction-forgotten").compact_revision(), 0);
     }
 }

@@ -217,13 +217,23 @@ fn only_root_moves_leadership() {
         let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
         loop {
             match route.next() {
-                Next::Look => {
-                    route.read_store(&node.store, |_| None, || unreachable!(), &LIMITS)?;
+                Next::ReadStore => {
+                    route.read_store(
+                        &node.store,
+                        |_| None,
+                        || unreachable!(),
+                        &LIMITS,
+                        |_| true,
+                    )?;
                 }
-                Next::Ask => match route.consensus_request(id, WriteCapacity::ENDLESS, &LIMITS)? {
-                    ConsensusRequest::Read => route.on_outcome(RequestOutcome::Readable).unwrap(),
-                    question => return Ok(question),
-                },
+                Next::Consensus => {
+                    match route.consensus_request(id, WriteCapacity::ENDLESS, &LIMITS)? {
+                        ConsensusRequest::Read => {
+                            route.on_outcome(RequestOutcome::Readable).unwrap()
+                        }
+                        question => return Ok(question),
+                    }
+                }
                 next => panic!("{next:?} moves nothing"),
             }
         }
@@ -258,7 +268,7 @@ fn a_lease_query_is_rejected_without_an_extra_read_index_round() {
         Ok(ConsensusRequest::TimeToLive(LeaseId(0)))
     );
     route.on_outcome(RequestOutcome::Lease(None)).unwrap();
-    let result = route.read_store(&node.store, |_| None, || unreachable!(), &LIMITS);
+    let result = route.read_store(&node.store, |_| None, || unreachable!(), &LIMITS, |_| true);
     assert_eq!(result, Err(Refusal::UserEmpty));
 }
 

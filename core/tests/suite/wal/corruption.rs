@@ -15,7 +15,7 @@ use quorate_testkit::wal::model::{
     Model, bootstrapped, entry, found, hard, id, layout, reopen, run, write,
 };
 
-const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
+const LAYOUT: Layout = Layout { segment_size: 4096 };
 
 /// A sample WAL and its expected contents.
 struct Log {

@@ -98,7 +98,7 @@ fn a_batch_is_recovered_only_if_every_sector_was_written() {
 /// temporary file.
 #[test]
 fn an_interrupted_bootstrap_is_atomic() {
-    let ops = creation(layout(4096));
+    let ops = creation();
     let ends = (0..=ops.len()).flat_map(|first| (0..=ops.len()).map(move |second| (first, second)));
     for (first, second) in ends {
         for seed in 0..200 {

@@ -27,7 +27,7 @@ fn dump(bytes: &[u8]) -> String {
 
 #[test]
 fn a_bootstrap_segment_byte_by_byte() {
-    let ops = creation(layout(4096));
+    let ops = creation();
     let FileOp::Write { bytes, .. } = &ops[1] else { panic!("{:?}", ops[1]) };
     insta::assert_snapshot!(dump(bytes), @r#"
     0000  71756f72 6174650a 01000000 00000000  quorate.........

@@ -16,7 +16,7 @@ use quorate_testkit::wal::model::{
 
 use super::forge::forge;
 
-const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
+const LAYOUT: Layout = Layout { segment_size: 4096 };
 
 fn garbage(random: &mut Random, len: usize) -> Vec<u8> {
     (0..len).map(|_| u8::try_from(random.below(256)).unwrap()).collect()
@@ -203,7 +203,7 @@ fn two_members_segments_do_not_mix() {
     let other_member = Identity { cluster: ClusterId(0xc1), member: NodeId(0xb0b) };
     let mut others = Disk::default();
     let mut ops = Vec::new();
-    Wal::create(other_member, LAYOUT, bootstrap_entry(), &mut ops);
+    Wal::create(other_member, bootstrap_entry(), &mut ops);
     others.run_all(&ops);
     let Ok(Found::Log(mut log)) = recover(&others, LAYOUT) else { panic!("it was made") };
     run(&mut others, &mut log.wal, &[write(1, hard(2, None), vec![entry(2, 2, b"theirs")])]);
@@ -334,5 +334,5 @@ fn a_segment_too_small_for_a_batch_is_rejected() {
     let flaw = Flaw::Content("the header is inconsistent");
     assert_eq!(error, Damage::Broken { file: name, offset: 0, flaw });
     let error = Damage::Missing { file: "another".into(), needed_by: "it".into() };
-    assert!(plan_repair(&disk, LAYOUT, LogId::default(), &error).is_err());
+    assert!(plan_repair(&disk, LogId::default(), &error).is_err());
 }

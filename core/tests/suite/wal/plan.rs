@@ -36,7 +36,7 @@ fn a_new_wal_is_renamed_only_when_complete() {
         "rename 1.tmp to 1.wal",
         "sync directory",
     ];
-    assert_eq!(brief(&creation(layout(SEGMENT))), expected);
+    assert_eq!(brief(&creation()), expected);
     let (mut disk, _) = bootstrapped(layout(SEGMENT));
     let log = reopen(&mut disk, layout(SEGMENT));
     assert_eq!(Model::of(&log), Model::bootstrapped());

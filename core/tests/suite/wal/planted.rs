@@ -1,14 +1,14 @@
 //! The planted bug that accepts a torn batch. It must be observable, without making the WAL panic.
 
-use quorate_core::planted::Bug;
 use quorate_core::random::Random;
+use quorate_core::switch;
 use quorate_core::wal::{FileOp, Layout, Wal, Write};
 use quorate_testkit::wal::disk::Disk;
 use quorate_testkit::wal::model::{
     EntrySizes, Model, bootstrapped, entry, hard, reopen, run, write,
 };
 
-const LAYOUT: Layout = Layout { segment_size: 16_384, planted: None };
+const LAYOUT: Layout = Layout { segment_size: 16_384 };
 
 /// Writes only the selected sectors of a batch to the open segment.
 fn tear(disk: &mut Disk, wal: &mut Wal, torn: Write, mut is_written: impl FnMut(usize) -> bool) {
@@ -28,7 +28,7 @@ fn a_planted_build_accepts_a_torn_batch() {
     let torn = write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 1200]), entry(4, 2, b"x")]);
     tear(&mut disk, &mut wal, torn, |sector| sector == 0);
     assert_eq!(reopen(&mut disk.clone(), LAYOUT).entries.len(), 2);
-    Bug::activate(Some(Bug::TornTailAccepted));
+    switch::activate(Some("torn-tail-accepted"));
     let mut log = reopen(&mut disk, LAYOUT);
     assert_eq!(log.entries.len(), 3);
     assert!(log.entries[2].command.ends_with(&[0; 100]));
@@ -42,7 +42,7 @@ fn a_planted_build_accepts_a_torn_batch() {
 /// Every restart must interpret the torn data in the same way.
 #[test]
 fn a_planted_build_continues_after_any_torn_batch() {
-    Bug::activate(Some(Bug::TornTailAccepted));
+    switch::activate(Some("torn-tail-accepted"));
     let mut accepted = 0;
     for seed in 0..2000 {
         let mut random = Random::new(seed);

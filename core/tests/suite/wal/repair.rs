@@ -19,7 +19,7 @@ fn a_corrupted_wal_is_repaired_or_rejected_without_silent_loss() {
 /// Either the backend belongs to another member, or the newest segment is missing.
 #[test]
 fn a_wal_is_not_repaired_if_the_backend_has_entries_it_never_held() {
-    let layout = Layout { segment_size: 1024, planted: None };
+    let layout = Layout { segment_size: 1024 };
     let (mut disk, mut wal) = bootstrapped(layout);
     for number in 1..4 {
         let next = entry(number + 1, 2, &[7; 300]);
@@ -27,12 +27,8 @@ fn a_wal_is_not_repaired_if_the_backend_has_entries_it_never_held() {
     }
     disk.flip(&disk.names()[1], SECTOR + 100, 1);
     let error = recover(&disk, layout).unwrap_err();
-    assert!(plan_repair(&disk, layout, id(4, 2), &error).is_ok());
+    assert!(plan_repair(&disk, id(4, 2), &error).is_ok());
     for stored in [id(4, 1), id(5, 2)] {
-        assert_eq!(
-            plan_repair(&disk, layout, stored, &error).err().as_ref(),
-            Some(&error),
-            "{stored}"
-        );
+        assert_eq!(plan_repair(&disk, stored, &error).err().as_ref(), Some(&error), "{stored}");
     }
 }

@@ -33,7 +33,7 @@ impl Driver {
         let settings = Settings { queue: usize::MAX, ..SETTINGS };
         let watching = WatchActor::new(Hub::new(settings, store.revision(), 0));
         let (inputs, received) = (VecDeque::new(), Vec::new());
-        Self { store, backlog: Backlog::new(LIMIT, None), watching, inputs, received }
+        Self { store, backlog: Backlog::new(LIMIT), watching, inputs, received }
     }
 
     fn put(&mut self, n: u64) {

@@ -3,22 +3,22 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate_core::planted::Bug;
+use quorate_core::switch;
 use quorate_testkit::watch::model::play;
 
 /// Each bug, and the guarantees that the checker may report for it.
-const BUGS: [(Bug, &[&str]); 11] = [
-    (Bug::ProgressOvertakesEvents, &["bookmarkable"]),
-    (Bug::InstallRepeatsTheLast, &["unique", "bookmarkable"]),
-    (Bug::InstallSkipsTheGap, &["reliable", "bookmarkable"]),
-    (Bug::StarvedWatcherSkips, &["reliable", "bookmarkable"]),
-    (Bug::FutureWatchHearsEarly, &["filter"]),
-    (Bug::LargeTransactionToldTwice, &["unique"]),
-    (Bug::CancelUnknownEndsZero, &["reliable", "cancel"]),
-    (Bug::WatchFromNowStartsLate, &["reliable"]),
-    (Bug::PreviousAtItsOwnRevision, &["prev-kv"]),
-    (Bug::FragmentNotMarked, &["atomic"]),
-    (Bug::FilterIgnoredInThePast, &["filter"]),
+const BUGS: [(&'static str, &[&str]); 11] = [
+    ("progress-overtakes-events", &["bookmarkable"]),
+    ("install-repeats-the-last", &["unique", "bookmarkable"]),
+    ("install-skips-the-gap", &["reliable", "bookmarkable"]),
+    ("starved-watcher-skips", &["reliable", "bookmarkable"]),
+    ("future-watch-hears-early", &["filter"]),
+    ("large-transaction-told-twice", &["unique"]),
+    ("cancel-unknown-ends-zero", &["reliable", "cancel"]),
+    ("watch-from-now-starts-late", &["reliable"]),
+    ("previous-at-its-own-revision", &["prev-kv"]),
+    ("fragment-not-marked", &["atomic"]),
+    ("filter-ignored-in-the-past", &["filter"]),
 ];
 
 const SEEDS: u64 = 200;
@@ -40,8 +40,8 @@ fn the_checker_names_the_guarantee_that_each_bug_violates() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-fn failure(seed: u64, bug: Bug) -> Option<(u64, String)> {
-    Bug::activate(Some(bug));
+fn failure(seed: u64, bug: &'static str) -> Option<(u64, String)> {
+    switch::activate(Some(bug));
     let panic = catch_unwind(AssertUnwindSafe(|| play(seed))).err()?;
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));

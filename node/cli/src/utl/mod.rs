@@ -103,7 +103,7 @@ fn dispatch(line: Line) -> Result<(), Failure> {
         Command::Hashkv { file, rev } => {
             let database = Database::open(BackupFile::open(&file)?).map_err(failed)?;
             let store =
-                Store::open_backup_or(database, Restoration::default(), abort).map_err(failed)?;
+                Store::open_backup(database, Restoration::default(), abort).map_err(failed)?;
             let mut cursor = None;
             loop {
                 let step = store.hash_kv(rev, cursor.take(), HASH_BATCH_RECORDS);

@@ -10,7 +10,7 @@ use quorate_common::fs::make_directory;
 use quorate_common::url::Url;
 use quorate_common::{shell, to_stderr};
 use quorate_core::api::etcdserverpb::Member;
-use quorate_core::store::{BackupStep, Database, Restoration, Store};
+use quorate_core::store::{BackupStep, Database, Restoration, Store, blocking};
 use quorate_core::types::LogId;
 use quorate_server::internal::etcd::{self, Etcd};
 use quorate_server::internal::{
@@ -211,14 +211,14 @@ fn restore_as_new_cluster(
     write(store, &mut output)?;
     let file = output.reopen()?;
     let database = Database::open(BackupFile::new(file).map_err(failed)?).map_err(failed)?;
-    Store::open_backup_or(database, Restoration { members, bump: None }, abort).map_err(failed)
+    Store::open_backup(database, Restoration { members, bump: None }, abort).map_err(failed)
 }
 
 /// Writes a backup, and its checksum.
 fn write(store: &Store, output: &mut PartialFile) -> Result<(), Failure> {
     let (mut backup, mut sum) = (store.back_up(), Context::new(&SHA256));
     loop {
-        match backup.step(store, BACKUP_STEP_BYTES) {
+        match blocking(|values| backup.step(store, BACKUP_STEP_BYTES, values)) {
             BackupStep::Counting => {}
             BackupStep::Part(bytes, _) => {
                 sum.update(&bytes);

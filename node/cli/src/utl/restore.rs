@@ -47,7 +47,7 @@ pub fn restore(flags: Restore) -> Result<(), Failure> {
         i64::try_from(flags.bump_revision).map_err(|_| failed("--bump-revision is too large"))
     });
     let restoration = Restoration { members: initial_members.members(), bump: bump.transpose()? };
-    let store = Store::open_backup_or(database, restoration, abort).map_err(file_error)?;
+    let store = Store::open_backup(database, restoration, abort).map_err(file_error)?;
     write_as_owner_of(&target.data);
     target.create(&initial_members, &store).map_err(failed)?;
     let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", shell::quote(wal)));

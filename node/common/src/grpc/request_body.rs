@@ -204,7 +204,7 @@ impl ShareInner {
     fn try_reserve(&self, bytes: usize) -> LargeRequestAdmission {
         let from = self.budget.flow.uploader();
         let (mut held, mut all) = (self.ticket(), self.budget.lock());
-        let mut ticket = match held.take().map_or_else(|| all.arrive_from(from, bytes), Ok) {
+        let mut ticket = match held.take().map_or_else(|| all.arrive(from, bytes), Ok) {
             Ok(ticket) => ticket,
             Err(error) => return LargeRequestAdmission::Refuse(error),
         };

@@ -156,8 +156,7 @@ impl Passwords {
         let attempt = self.with_queue(|queue| {
             queue.last_attempt += 1;
             let attempt = Attempt(queue.last_attempt);
-            let arrived =
-                queue.scheduler.arrive_with(attempt, source(check.from), &check.user, guess);
+            let arrived = queue.scheduler.arrive(attempt, source(check.from), &check.user, guess);
             arrived.map_err(|_| Unavailable::TooManyRequests)?;
             queue.waiters.insert(attempt, sender);
             Ok(attempt)

@@ -62,7 +62,7 @@ use fjall::{
 };
 use quorate_common::descriptors;
 use quorate_common::fs::sync_directory;
-use quorate_core::store::{Refill, RefillStep, Row, Store};
+use quorate_core::store::{Refill, RefillStep, Row, Store, blocking};
 use quorate_core::types::ClusterId;
 
 use crate::descriptors::{retry, wait_for_free_descriptors};
@@ -132,7 +132,7 @@ impl Storage {
         let mut capture = store.capture(cluster);
         let mut tables = storage.rows.start_ingestion()?;
         while !refill.blocks().is_done() {
-            let part = capture.next(store, CREATE_BATCH_BYTES);
+            let part = blocking(|values| capture.next(store, CREATE_BATCH_BYTES, values));
             let RefillStep::Write(rows) = refill.part(&part.bytes)? else {
                 unreachable!("a part of a snapshot consists of rows")
             };

@@ -49,7 +49,7 @@ impl DirectoryIdentity {
         election: Ticks,
     ) -> Self {
         let scale = TimeoutScale::new(election);
-        let admission = Admission::new(started, None).with_timeouts(scale);
+        let admission = Admission::new(started, scale);
         Self {
             identity: started.wal.identity,
             migration: data.migration().cloned(),
@@ -58,7 +58,7 @@ impl DirectoryIdentity {
             is_admitted: AtomicBool::new(admission.state() == AdmissionState::Admitted),
             restarted_peers: Mutex::default(),
             state: Mutex::new((admission, disk)),
-            processes: Mutex::new(PeerProcesses::new(started).with_timeouts(scale)),
+            processes: Mutex::new(PeerProcesses::new(started, scale)),
             rejected: Notify::new(),
         }
     }

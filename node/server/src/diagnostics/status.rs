@@ -30,7 +30,7 @@ impl MemberStatus {
         let (leader, _) = watch::channel(view.leader);
         let term = AtomicU64::new(view.term.0);
         let since = Mutex::new(Instant::now());
-        let (alone, leader_changes) = (AtomicBool::new(view.alone), AtomicU64::new(0));
+        let (alone, leader_changes) = (AtomicBool::new(view.is_sole_voter), AtomicU64::new(0));
         let (view, standing) = (Mutex::new(view), Mutex::new(standing));
         Self { term, alone, view, leader, leader_changes, since, standing }
     }
@@ -42,7 +42,7 @@ impl MemberStatus {
     /// Publishes a new status, and logs stalls and leader changes.
     pub fn publish(&self, view: View, has_disk_problem: bool) {
         self.term.store(view.term.0, Ordering::Relaxed);
-        self.alone.store(view.alone, Ordering::Relaxed);
+        self.alone.store(view.is_sole_voter, Ordering::Relaxed);
         let before = std::mem::replace(&mut *self.lock(), view);
         if view.is_stalled && !before.is_stalled {
             let View { commit, durable, applied, .. } = view;

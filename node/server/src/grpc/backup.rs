@@ -62,7 +62,7 @@ impl BackupStream {
         while self.unsent.is_empty() {
             let Some((backup, sum)) = &mut self.backup else { return Ok(None) };
             let budget = if backup.is_counting() { COUNT_STEP_BYTES } else { STEP_BYTES };
-            let step = backup.step_with(&self.member.store(), budget, &mut values);
+            let step = backup.step(&self.member.store(), budget, &mut values);
             match step {
                 Poll::Pending => self.member.loads.load(&mut values).await.map_err(status)?,
                 Poll::Ready(BackupStep::Counting) => sleep(PAUSE).await,

@@ -61,7 +61,7 @@ pub fn spawn<T>(
     let share = request.extensions_mut().remove();
     let caller = caller(member, request.metadata(), request.extensions());
     let deadline = timeout(request.metadata().as_ref());
-    let work = LockTask::new(translate(request.into_inner()), None);
+    let work = LockTask::new(translate(request.into_inner()));
     let (client, reply) = mpsc::channel(1);
     let task = Task { member: Arc::clone(member), caller, client, share };
     tokio::spawn(inherit(task.run(work, deadline)));

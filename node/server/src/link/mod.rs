@@ -182,7 +182,7 @@ impl Link {
     /// Advances the channel's timers, and returns its status for consensus.
     pub fn tick(&self, uplink: Uplink, observer: &mut Observer) -> ChannelStatus {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
-        let status = outbound.channel.tick_on(uplink, now);
+        let status = outbound.channel.tick(uplink, now);
         outbound.send([], &self.metrics.sent, now);
         // The followers of early releases send each other nothing.
         if outbound.route().is_some_and(|route| route.framing.0 < DISK_REPORTS) {

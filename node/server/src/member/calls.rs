@@ -162,7 +162,7 @@ impl<'a> Calls<'a> {
     ) -> Result<(), Failure> {
         loop {
             match route.next() {
-                Next::Ask => {
+                Next::Consensus => {
                     let (mut pending, kind, round) = self.submit(route)?;
                     let in_flight = self.member.metrics.server.begin_request(kind);
                     round.run().await;
@@ -171,21 +171,21 @@ impl<'a> Calls<'a> {
                     delivery.omitted = pending.omitted.take();
                     route.on_outcome(result)?;
                 }
-                Next::Look if delivery.reservation.is_waiting() => {
+                Next::ReadStore if delivery.reservation.is_waiting() => {
                     let granted = Box::pin(delivery.reservation.wait()).await;
                     stopwatch.lap(RequestPhase::Memory);
                     granted.or(Err(Unavailable::Timeout))?;
                 }
-                Next::Look if route.values().is_waiting() => {
+                Next::ReadStore if route.values().is_waiting() => {
                     // Boxed, to keep the future of every other call small.
                     Box::pin(self.member.load_and_cache(route.values())).await?;
                 }
-                Next::Look => {
+                Next::ReadStore => {
                     let looked = self.read_store(route, delivery);
                     stopwatch.lap(RequestPhase::Store);
                     self.member.loads.count_hits(route.values());
                     looked?;
-                    if route.next() == Next::Look && !route.values().is_waiting() {
+                    if route.next() == Next::ReadStore && !route.values().is_waiting() {
                         executor::leave_connection().await;
                     }
                 }
@@ -261,7 +261,7 @@ impl<'a> Calls<'a> {
     fn read_store(&self, route: &mut Route, delivery: &mut Delivery) -> Result<(), Failure> {
         let find = |token: &TokenId| self.member.auth.lookup_token(token);
         let reserve = |bytes| delivery.reservation.reserve(&self.member.responses, bytes);
-        Ok(route.read_store_within(
+        Ok(route.read_store(
             &self.member.store(),
             find,
             || self.member.status.view(),

@@ -88,7 +88,7 @@ impl ValueLoader {
 
     /// Offers loaded values to the cache, if `try_lock` finds the store free.
     pub fn offer<'a>(&self, values: &Values, try_lock: impl FnOnce() -> Option<StoreMut<'a>>) {
-        self.bypass.offer_values(values, || try_lock().map(|mut store| store.cache(values)));
+        self.bypass.offer(values, || try_lock().map(|mut store| store.cache(values)));
     }
 }
 
@@ -149,10 +149,10 @@ mod tests {
         let loads = ValueLoader::default();
         let read = || async {
             let (mut backup, mut values) = (store.back_up(), Values::deferred());
-            assert!(backup.step_with(&store, 1000, &mut values).is_ready());
-            assert!(backup.step_with(&store, 1000, &mut values).is_pending());
+            assert!(backup.step(&store, 1000, &mut values).is_ready());
+            assert!(backup.step(&store, 1000, &mut values).is_pending());
             loads.load(&mut values).await.unwrap();
-            backup.step_with(&store, 1000, &mut values).is_ready()
+            backup.step(&store, 1000, &mut values).is_ready()
         };
         let finished = futures_util::future::join_all((0..READS).map(|_| read())).await;
         assert_eq!(finished, [true; READS]);

@@ -205,7 +205,7 @@ impl Member {
                 requests: flags.requests,
                 page: KEYS_PER_STEP,
             },
-            received: Mutex::new(PeerMessageBudget::new(INBOX_BYTES, None)),
+            received: Mutex::new(PeerMessageBudget::new(INBOX_BYTES)),
             store: RwLock::new(store),
             held: Mutex::default(),
         }

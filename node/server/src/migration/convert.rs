@@ -8,7 +8,7 @@ use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::migration::{Log, Status, Voters};
 use quorate_core::snap::space_for_tables;
-use quorate_core::store::Store;
+use quorate_core::store::{Store, blocking};
 use quorate_core::types::{LogId, NodeId, Term};
 use quorate_core::wal::Identity;
 
@@ -119,7 +119,7 @@ impl Conversion {
         let mut file = DataFile::create(fence.converted(identity.member))?;
         let mut capture = self.store.capture(identity.cluster);
         loop {
-            let part = capture.next(&self.store, PART_BYTES);
+            let part = blocking(|values| capture.next(&self.store, PART_BYTES, values));
             file.write(&part.bytes)?;
             if part.last {
                 break;

@@ -60,7 +60,7 @@ impl Exchange {
     pub fn new(participant: Participant, fence: Fence, dialer: Dialer) -> Arc<Self> {
         Arc::new(Self {
             own: participant.agreement().status().identity(),
-            participant: Mutex::new(participant.with_timeouts(dialer.scale())),
+            participant: Mutex::new(participant),
             dial: watch::Sender::new(()),
             received: Notify::new(),
             errors: Mutex::default(),

@@ -20,7 +20,6 @@ use crate::disk::Disk;
 use crate::error::{Error, ErrorKind};
 use crate::etcd::wal_path;
 use crate::member::threads::random_id;
-use crate::startup::load::LAYOUT;
 
 /// Installs the decision in `status`, and records that the migration is complete.
 pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Error> {
@@ -52,9 +51,9 @@ pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Err
     fence.remove_converted().and_then(|()| sync_directory(&snap)).map_err(failed)?;
     let (mut new_wal, mut new_roster) = (Vec::new(), Vec::new());
     if snapshot.try_exists().map_err(failed)? {
-        Wal::create_behind(status.identity(), LAYOUT, chosen.base(), &mut new_wal);
+        Wal::create_behind(status.identity(), chosen.base(), &mut new_wal);
     } else {
-        Wal::create_empty(status.identity(), LAYOUT, &mut new_wal);
+        Wal::create_empty(status.identity(), &mut new_wal);
         // It is already a member, so it need not wait for a quorum that may depend on its own vote.
         let mut roster = Roster::new(Incarnation(random_id()));
         roster.join();

@@ -25,6 +25,7 @@ pub mod unfence;
 use std::fs::File;
 
 use quorate_common::shell;
+use quorate_core::link::TimeoutScale;
 use quorate_core::migration::{Participant, Stage, Status};
 use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal;
@@ -119,7 +120,8 @@ fn inspect(
     let source = Source::read(config, &|| listeners.report_lookups())
         .map_err(|error| error.map_message(|reason| report::unreadable(config, &reason)))?;
     let obstacle = source.check_wal(config).err();
-    Ok(Some((Participant::new(source.status, source.committed), obstacle)))
+    let scale = TimeoutScale::new(config.election);
+    Ok(Some((Participant::new(source.status, source.committed, scale), obstacle)))
 }
 
 /// Returns the status from which a startup resumes, if any. `has_etcd` says whether `member/` is
@@ -148,14 +150,15 @@ fn unfinished(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<S
 }
 
 fn resume(config: &Config, fence: &Fence, status: Status) -> Result<Participant, Error> {
+    let scale = TimeoutScale::new(config.election);
     if status.stage() == Stage::Decided {
         // etcd's files were compared with the decision, and may have moved since.
-        return Ok(Participant::resume(status, LogId::default()));
+        return Ok(Participant::resume(status, LogId::default(), scale));
     }
     check_held(fence, &status)?;
     let position =
         Position::read(&config.data_dir, config.wal_dir.as_deref()).or_kind(ErrorKind::Startup)?;
-    Ok(Participant::resume(status, position.committed))
+    Ok(Participant::resume(status, position.committed, scale))
 }
 
 /// Checks that the member still has the data that it offered or accepted. Otherwise it must not

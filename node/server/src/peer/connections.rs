@@ -69,9 +69,7 @@ impl PeerConnections {
     /// Starts maintaining connections to a peer. Must be called inside the runtime.
     pub fn start(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
         let state = State {
-            machine: link::Link::new(link.urls().len(), None)
-                .with_prompt_redial()
-                .with_timeouts(link.dialer.scale()),
+            machine: link::Link::new(link.urls().len(), link.dialer.scale()),
             open: BTreeMap::new(),
             accepted: 0,
             clock: Instant::now(),

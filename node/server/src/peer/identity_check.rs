@@ -11,8 +11,9 @@ use crate::member::Member;
 
 /// Adds this member's half of the check to a request or a response.
 pub fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
-    let hello = with_standing(member, |admission| admission.hello(peer, &member.store()));
-    let hello = hello.with_connection(&member.directory.processes());
+    let connected = member.directory.processes().connected(peer);
+    let hello =
+        with_standing(member, |admission| admission.hello(peer, &member.store(), connected));
     directory_headers::write(&hello.from, headers);
     evidence_header::write(&hello.evidence, headers);
 }

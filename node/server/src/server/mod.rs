@@ -215,8 +215,7 @@ async fn serve_ports(
     // Peer connections never close on their own, so do not wait for them.
     let end = (stopped.clone(), Duration::ZERO);
     let shares = descriptors::shares();
-    let connections =
-        limits::Connections::of_members(shares.members, None).with_timeouts(peers.dialer.scale());
+    let connections = limits::Connections::of_members(shares.members, peers.dialer.scale());
     let connections = Connections::new("members", connections);
     runtime.spawn(critical(Arc::clone(&connections).close_silent()));
     let port = PeerPort::new(member, Arc::clone(peers), acceptor, Arc::clone(&connections));

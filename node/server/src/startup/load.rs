@@ -25,7 +25,7 @@ use crate::member::threads::{DurableState, random_id};
 /// The size of a preallocated WAL segment: enough for tens of thousands of small puts, yet
 /// acceptable for a nearly empty member.
 const SEGMENT_BYTES: u64 = 8 << 20;
-pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
+pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES };
 
 const JOINING: &str = "it is contacting the cluster to join";
 
@@ -64,7 +64,7 @@ fn load(
     let report_lookups = || cluster.report_lookups();
     let own_urls = OwnUrls::new(&config.advertise_peer, &report_lookups);
     let started = loop {
-        let step = planner.step_matching(&mut files, |members| own_urls.members(members));
+        let step = planner.step(&mut files, |members| own_urls.members(members));
         let explained =
             |error| ErrorKind::Startup.with(explain(config, &files, &error)).caused_by(error);
         match step.map_err(explained)? {

@@ -21,7 +21,6 @@ use quorate_core::startup::Markers;
 use quorate_core::store::{RESTORED, Store};
 use quorate_core::wal::{Identity, Wal};
 
-use super::load::LAYOUT;
 use crate::backend::Storage;
 use crate::config::ids::restored_cluster_id;
 use crate::config::initial_cluster::InitialCluster;
@@ -108,7 +107,7 @@ impl Target {
         Storage::create(&rows, identity.cluster, store).map_err(|error| failed(&rows, &error))?;
         let marker = Markers::of_restored(identity.cluster, random_id());
         let mut plan = marker.clone();
-        Wal::create_behind(identity, LAYOUT, RESTORED, &mut plan);
+        Wal::create_behind(identity, RESTORED, &mut plan);
         for (mut disk, ops) in [(Disk::new(&wal), plan), (Disk::new(&draft), marker)] {
             ops.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
         }

@@ -20,13 +20,13 @@ use quorate_core::random::Random;
 use quorate_core::request;
 use quorate_core::snap::file_name;
 use quorate_core::startup::{RunningCluster, Started};
-use quorate_core::store::{Image, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Image, Store, blocking};
 use quorate_core::types::{Index, LogId, Term};
 use quorate_core::wal::{Identity, Recovered, Wal, Write};
 use tempfile::TempDir;
 
 use super::existing::Joining;
-use super::load::{LAYOUT, load_or_bootstrap};
+use super::load::load_or_bootstrap;
 use super::offline::defragment_stopped;
 use super::peers::ClusterLocator;
 use crate::backend::tests::writer::entry;
@@ -81,7 +81,7 @@ impl Member {
         let DurableState {
             started: Started { wal: recovered, mut store, .. }, storage, disk, ..
         } = load_or_bootstrap(&config(root), data, &FakePeers::None).unwrap();
-        let mut image = Image::new(None);
+        let mut image = Image::new(FULL_BATCH_BYTES);
         recovered.entries.iter().for_each(|entry| image.push(store.apply(from_ref(entry)).rows));
         Self { recovered, store, storage, disk, image, writes: 0 }
     }
@@ -112,7 +112,7 @@ impl Member {
         let mut capture = self.store.capture(self.recovered.identity.cluster);
         let (snapshot, mut bytes) = (capture.id(), Vec::new());
         while {
-            let chunk = capture.next(&self.store, 4096);
+            let chunk = blocking(|values| capture.next(&self.store, 4096, values));
             bytes.extend(&chunk.bytes);
             !chunk.last
         } {}
@@ -185,7 +185,7 @@ fn added_member_missing_from_own_log_queries_peers() {
         command: request::bootstrap_command(vec![initial_member]),
     };
     let (mut disk, mut plan) = (Disk::new(&data.wal()), Vec::new());
-    Wal::create(identity, LAYOUT, bootstrap, &mut plan);
+    Wal::create(identity, bootstrap, &mut plan);
     plan.iter().for_each(|op| disk.execute(op).unwrap());
     let state = load_or_bootstrap(&config(&root), &data, &peers).unwrap();
     assert_eq!(state.started.members, store.members());

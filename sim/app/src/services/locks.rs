@@ -27,7 +27,7 @@ pub(super) async fn serve(handler: Handler<'_>, request: Request) {
     if matches!(request, Request::Observe(_)) {
         client.begin();
     }
-    let (mut work, mut watches) = (LockTask::new(request, None), None);
+    let (mut work, mut watches) = (LockTask::new(request), None);
     loop {
         match work.next() {
             // Opening a stream waits for admission, and does nothing else.

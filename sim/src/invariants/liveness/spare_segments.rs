@@ -48,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
+    const LAYOUT: Layout = Layout { segment_size: 4096 };
 
     /// Builds a WAL of 40 entries that retains the last 20, executing only the operations that
     /// `is_done` selects.
@@ -56,7 +56,7 @@ mod tests {
         let entry = |index| Entry { index: Index(index), term: Term(1), command: "put".into() };
         let (mut disk, mut ops) = (Disk::default(), Vec::new());
         let identity = Identity { cluster: ClusterId(1), member: NodeId(1) };
-        Wal::create(identity, LAYOUT, entry(1), &mut ops);
+        Wal::create(identity, entry(1), &mut ops);
         ops.drain(..).for_each(|op| disk.execute(&op));
         let Ok(Found::Log(mut found)) = wal::recover(&disk, LAYOUT) else { panic!("no log") };
         for number in 2..=40 {

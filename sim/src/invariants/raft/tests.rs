@@ -76,7 +76,7 @@ fn view(term: u64, role: RoleKind, commit: u64) -> View {
         vote: None,
         role,
         leader: None,
-        alone: false,
+        is_sole_voter: false,
         is_stalled: false,
         commit: Index(commit),
         applied: Index(0),

@@ -3,7 +3,7 @@
 //! Derived state, such as the keys of each lease, is updated with each entry but rebuilt after a
 //! restart. A hash of the rows would not show a difference between the two.
 
-use quorate_core::store::{Loader, Reader, Store};
+use quorate_core::store::{Loader, Reader, Store, blocking};
 
 use super::Reference;
 use crate::base::violation::{Invariant, Violation};
@@ -38,7 +38,7 @@ impl Reference {
 fn difference(store: &Store, loader: Loader) -> Option<String> {
     let (mut capture, mut reader) = (store.capture(CLUSTER), Reader::new(CLUSTER, loader));
     loop {
-        let chunk = capture.next(store, usize::MAX);
+        let chunk = blocking(|values| capture.next(store, usize::MAX, values));
         if let Err(error) = reader.part(&chunk.bytes) {
             return Some(error.to_string());
         }

@@ -36,7 +36,7 @@ pub fn compare(
     is_awaited: bool,
 ) -> Result<(), String> {
     let (actual, all) = (&step.effects, || expected.iter());
-    if step.lacks_previous && limits.event_bytes == usize::MAX {
+    if step.lacks_previous && limits.has_watchers {
         return Err("omitted a previous value from its events; expected all of them".to_owned());
     }
     let event = |it: &Written| {

@@ -15,8 +15,7 @@ use prost::Message;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
-use quorate_core::request::RequestOutcome;
-use quorate_core::store::{Applier, Image, Revision, Store, Values};
+use quorate_core::store::{Applier, FULL_BATCH_BYTES, Image, Revision, Store, Values};
 
 use super::wording;
 use crate::base::keyed_rng::KeyedRng;
@@ -24,7 +23,6 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::env::archive::History;
-use crate::invariants::results;
 use crate::plan::Limit;
 
 /// More steps than any entry of a plan needs.
@@ -48,8 +46,6 @@ struct Stores {
     reads: u64,
     /// The number of changes that the suspended entry has made.
     unfinished: usize,
-    /// That number when the entry first requested values.
-    first_load: Option<usize>,
 }
 
 impl Checker for SteppedApply {
@@ -80,25 +76,15 @@ impl Stores {
         let mut stepped = Store::new();
         stepped.limit_cache(pick(rng, "cache", &[0, 0, 100, 500]));
         let backend = History::of(&mut stepped, pick(rng, "recent", &[1, 10, 1000]));
-        let (applier, image) = (Applier::new(Values::deferred()), Image::new(None));
-        Self {
-            plain: Store::new(),
-            stepped,
-            applier,
-            image,
-            backend,
-            reads: 0,
-            unfinished: 0,
-            first_load: None,
-        }
+        let (applier, image) = (Applier::new(Values::deferred()), Image::new(FULL_BATCH_BYTES));
+        Self { plain: Store::new(), stepped, applier, image, backend, reads: 0, unfinished: 0 }
     }
 
     fn apply(&mut self, mut entries: &[Entry], rng: KeyedRng) -> Result<(), String> {
         self.applier.budget = pick(rng, "budget", &[1, 2, 3, 8, 1000]);
-        self.applier.event_bytes = pick(rng, "events", &[0, 1, 100, usize::MAX]);
+        self.applier.has_watchers = rng.named("events").below(4) > 0;
         self.applier.response_bytes = pick(rng, "response", &[10, 400, usize::MAX, usize::MAX]);
-        let inline_bytes = pick(rng, "inline", &[0, 60, 400, usize::MAX]);
-        self.applier.inline_bytes = (rng.named("omits").below(3) > 0).then_some(inline_bytes);
+        self.applier.inline_bytes = pick(rng, "inline", &[0, 60, 400, usize::MAX]);
         let is_awaited = rng.named("awaited").below(3) > 0;
         for rng in (0..MAX_STEPS).map(|step| rng.of(step)) {
             entries = &entries[self.step(entries, is_awaited)?..];
@@ -126,29 +112,15 @@ impl Stores {
     /// Runs and checks one step. Returns the number of entries that finished.
     fn step(&mut self, entries: &[Entry], is_awaited: bool) -> Result<usize, String> {
         let mut step = self.applier.step(&mut self.stepped, entries, |_| is_awaited, |_, _| {});
-        for (id, result) in &mut step.effects.answers {
-            if let RequestOutcome::Applied(Ok(response)) = result {
-                let omitted = &step.omitted_pairs;
-                *response =
-                    results::whole_response(&self.stepped, omitted, *id, response).into_owned();
-            }
-        }
-        step.omitted_previous.restore(&mut step.effects.events, &self.stepped);
+        step.load_omitted(&self.stepped);
         let (finished, rest) = entries.split_at(step.entries);
         let expected: Vec<_> = finished.chunks(1).map(|entry| self.plain.apply(entry)).collect();
         effects::compare(&step, &expected, &self.applier, is_awaited)?;
         views::compare_position(&self.stepped, &self.plain)?;
         self.check_size(step.entries, step.effects.events.len())?;
-        let omits = self.applier.inline_bytes.is_some();
         if !is_awaited && self.applier.values().is_waiting() && !may_need_values(&rest[0]) {
-            // The load is only for watchers, and any earlier one has used up a limit of one byte.
-            let has_loaded = *self.first_load.get_or_insert(self.unfinished) < self.unfinished;
-            let (index, limit) = (rest[0].index, if omits { 0 } else { self.applier.event_bytes });
-            if limit <= usize::from(has_loaded) {
-                return Err(format!(
-                    "loaded more previous values for entry {index}; expected a limit of {limit} bytes"
-                ));
-            }
+            let index = rest[0].index;
+            return Err(format!("loaded a value for the watchers of entry {index}; expected none"));
         }
         self.image.push(step.effects.rows);
         Ok(step.entries)
@@ -158,7 +130,7 @@ impl Stores {
     fn check_size(&mut self, entries: usize, events: usize) -> Result<(), String> {
         let (main, before) = (self.stepped.revision() + 1, self.unfinished);
         if entries > 0 {
-            (self.unfinished, self.first_load) = (0, None);
+            self.unfinished = 0;
         }
         while self.stepped.key_at(Revision { main, sub: self.unfinished as u32 }).is_some() {
             self.unfinished += 1;

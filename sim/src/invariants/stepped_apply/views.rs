@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::{RangeRequest, RangeResponse};
-use quorate_core::store::{BackupStep, Detail, Step, Store};
+use quorate_core::store::{BackupStep, Detail, Step, Store, blocking};
 
 use super::effects::Event;
 use super::same;
@@ -65,14 +65,14 @@ fn range(store: &Store, rng: KeyedRng) -> RangeResponse {
 }
 
 fn snapshot(store: &Store) -> (usize, u64) {
-    let file = store.capture(CLUSTER).next(store, usize::MAX).bytes;
+    let file = blocking(|values| store.capture(CLUSTER).next(store, usize::MAX, values)).bytes;
     (file.len(), fold(&file))
 }
 
 fn backup(store: &Store) -> (usize, u64) {
     let (mut backup, mut file) = (store.back_up(), Vec::new());
     loop {
-        match backup.step(store, usize::MAX) {
+        match blocking(|values| backup.step(store, usize::MAX, values)) {
             BackupStep::Counting => {}
             BackupStep::Part(part, _) => file.extend(part),
             BackupStep::Done | BackupStep::Replaced => return (file.len(), fold(&file)),

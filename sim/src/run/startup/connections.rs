@@ -136,9 +136,9 @@ impl Release {
     }
 
     fn hello(&self, member: &Member, peer: NodeId) -> Hello {
-        let hello = member.admission.hello(peer, &member.store);
+        let hello = member.admission.hello(peer, &member.store, member.processes.connected(peer));
         if self.sends_evidence {
-            hello.with_connection(&member.processes)
+            hello
         } else {
             Hello::new(hello.to, hello.from, Evidence::default())
         }

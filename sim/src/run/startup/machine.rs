@@ -16,7 +16,7 @@ use crate::base::ids::id;
 use crate::base::keyed_rng::KeyedRng;
 use crate::env::data_directory::{DataDirectory, DirectoryReader};
 
-pub(super) const LAYOUT: Layout = Layout { segment_size: 8192, planted: None };
+pub(super) const LAYOUT: Layout = Layout { segment_size: 8192 };
 
 #[derive(Clone, Default)]
 pub(super) struct Flags {
@@ -166,9 +166,12 @@ impl Machine {
     ) {
         let index = self.index;
         let is_advertised = |member: &MemberInfo| machine_of(member) == index;
+        let advertised = |members: &[MemberInfo]| {
+            members.iter().filter(|it| is_advertised(it)).map(|it| NodeId(it.id)).collect()
+        };
         while let Process::Starting(planner) = &mut self.process {
             let mut dir = DirectoryReader { data: &self.data, recent: None, cache: None };
-            match planner.step(&mut dir, is_advertised) {
+            match planner.step(&mut dir, advertised) {
                 Ok(Step::Execute(operations)) => self.execute(operations, log),
                 Ok(Step::Bootstrap) => {
                     planner.bootstrap(self.flags.identity(index), self.flags.members());

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_core::api::etcdserverpb::{Member as MemberInfo, PutRequest};
 use quorate_core::api::wire::Publish;
 use quorate_core::api::wire::command::Action;
+use quorate_core::link::TimeoutScale;
 use quorate_core::link::{ConnectionId, Link};
 use quorate_core::member::{Config, Consensus, FORWARDS, Input, Round};
 use quorate_core::raft::{Envelope, RETENTION_BYTES, WINDOW_BYTES};
@@ -14,7 +15,7 @@ use quorate_core::request::{self, RequestLimits, RequestOutcome};
 use quorate_core::snap::{Order, SnapshotFiles, SnapshotSpace};
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::startup::{Admission, AdmissionState, Operation, PeerProcesses, Started};
-use quorate_core::store::{Image, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Image, Store, Values};
 use quorate_core::types::{NodeId, RequestId, Seconds, Ticks};
 use quorate_core::wal::{Identity, Wal};
 
@@ -66,8 +67,8 @@ pub(super) struct Remote {
 impl Member {
     pub fn new(mut started: Started, boot: u64, kept_tail: u64) -> Self {
         let identity = started.wal.identity;
-        let admission = Admission::new(&started, None);
-        let processes = PeerProcesses::new(&started);
+        let admission = Admission::new(&started, TimeoutScale::default());
+        let processes = PeerProcesses::new(&started, TimeoutScale::default());
         let config = Config {
             id: identity.member,
             cluster: identity.cluster,
@@ -81,7 +82,6 @@ impl Member {
             retention: RETENTION_BYTES,
             forwards: FORWARDS,
             seed: boot,
-            planted: None,
         };
         let sources = started.keyspace_sources();
         let consensus =
@@ -92,16 +92,15 @@ impl Member {
             admission,
             processes,
             connections: BTreeMap::new(),
-            consensus: Consensus::new(consensus.expect("the planner checked WAL and backend"))
-                .with_divergence_check(),
+            consensus: Consensus::new(consensus.expect("the planner checked WAL and backend")),
             store: started.store,
             peers: BTreeMap::new(),
             inbox: Vec::new(),
             outbox: Vec::new(),
             acknowledged: Vec::new(),
             wal: started.wal.wal,
-            image: Image::new(None),
-            snapshotter: Snapshotter::new(identity, 4096, SnapshotFiles::default(), None),
+            image: Image::new(FULL_BATCH_BYTES),
+            snapshotter: Snapshotter::new(identity, 4096, SnapshotFiles::default()),
             requests: 0,
             puts: BTreeMap::new(),
             age: 0,
@@ -207,7 +206,12 @@ impl Member {
         let mut ops = Vec::new();
         match order {
             Order::Capture { outgoing, offset, .. } => {
-                self.inbox.extend(self.snapshotter.capture(&self.store, outgoing, offset));
+                self.inbox.extend(self.snapshotter.capture(
+                    &self.store,
+                    outgoing,
+                    offset,
+                    &mut Values::default(),
+                ));
             }
             Order::Release { outgoing, .. } => self.snapshotter.release(outgoing),
             Order::Keep(piece) => {
@@ -224,7 +228,7 @@ impl Member {
         for listed in members.iter().filter(|listed| listed.id != self.identity.member.0) {
             self.peers.entry(NodeId(listed.id)).or_insert_with(|| Peer {
                 machine: machine_of(listed),
-                link: Link::new(1, None).with_prompt_redial(),
+                link: Link::new(1, TimeoutScale::default()),
             });
         }
         for (peer, _) in self.peers.extract_if(.., |peer, _| self.store.has_removed(*peer)) {

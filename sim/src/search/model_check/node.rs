@@ -114,7 +114,6 @@ impl Node {
             retention: RETENTION_BYTES,
             forwards: FORWARDS,
             seed: 0,
-            planted: None,
         };
         let members =
             initial.iter().map(|id| etcdserverpb::Member { id: id.0, ..Default::default() });
@@ -342,10 +341,10 @@ fn from_bytes(bytes: &[u8]) -> Vec<Entry> {
 fn receipt(number: u64) -> Receipt {
     static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
     let receipts = RECEIPTS.get_or_init(|| {
-        let layout = Layout { segment_size: 1 << 16, planted: None };
+        let layout = Layout { segment_size: 1 << 16 };
         let identity = Identity { cluster: ClusterId(1), member: NodeId(1) };
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
-        Wal::create_empty(identity, layout, &mut plan);
+        Wal::create_empty(identity, &mut plan);
         plan.drain(..).for_each(|operation| disk.execute(&operation));
         let Ok(Found::Log(mut found)) = wal::recover(&disk, layout) else { panic!("no log") };
         let write = |number| Write {

@@ -96,7 +96,7 @@ impl Keepers {
         let Some(running) = running else { return false };
         self.opened += 1;
         let number = self.opened;
-        running.keep_alives.open.insert(number, KeepAlives::new(LIMITS, None));
+        running.keep_alives.open.insert(number, KeepAlives::new(LIMITS));
         let stream =
             Stream { number, member, boot, pending: VecDeque::new(), read_scheduled: false };
         self.streams.insert(client, stream);

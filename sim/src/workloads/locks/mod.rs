@@ -149,7 +149,7 @@ impl LockCalls {
             }
             _ => None,
         };
-        let work = Box::new(LockTask::new(request, None));
+        let work = Box::new(LockTask::new(request));
         self.begin_lock_call(cluster, client, session, Steps::Service(work));
         if let Some(call) = self.open.get_mut(&self.last_call_id) {
             call.resigns = resigns;

@@ -15,7 +15,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::snap::file_name;
-use quorate_core::store::{Image, Loader, RefillStep, Row, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Image, Loader, RefillStep, Row, Store, blocking};
 use quorate_core::types::{ClusterId, Index, LogId, Term};
 
 use super::{scratch, written};
@@ -182,7 +182,7 @@ impl WriterProcess {
                 std::process::exit(KILLED);
             });
         }
-        let image = Image::new(None);
+        let image = Image::new(FULL_BATCH_BYTES);
         let mut run =
             Self { root: root.to_owned(), seed, random, progress_log, storage, store, image };
         journal::rewrite_newest(&run.storage.path).unwrap();
@@ -251,7 +251,7 @@ impl WriterProcess {
         let file = self.root.join("snap").join(file_name(capture.id()));
         let mut bytes = Vec::new();
         while {
-            let chunk = capture.next(&self.store, 4096);
+            let chunk = blocking(|values| capture.next(&self.store, 4096, values));
             bytes.extend(&chunk.bytes);
             !chunk.last
         } {}

@@ -313,9 +313,9 @@ impl ApplyThread {
         clock.locked();
         let mut clock = self.clock.take().unwrap_or(clock);
         self.applier.budget = STEP_BUDGET;
-        (self.applier.response_bytes, self.applier.inline_bytes) =
-            (RESPONSE_BYTES, Some(INLINE_BYTES));
-        self.applier.event_bytes = if member.watchers.backlog().is_open() { usize::MAX } else { 0 };
+        self.applier.response_bytes = RESPONSE_BYTES;
+        self.applier.inline_bytes = INLINE_BYTES;
+        self.applier.has_watchers = member.watchers.backlog().is_open();
         let backup = member.backup.get();
         self.applier.reports_states = backup.is_some();
         let is_awaited = |id| member.waiters.is_own(id);

@@ -96,7 +96,7 @@ impl Watchers {
     pub fn new() -> Self {
         Self {
             inbox: Inbox::new(INBOX_LIMIT),
-            backlog: Mutex::new(Backlog::new(BACKLOG_BYTES, None)),
+            backlog: Mutex::new(Backlog::new(BACKLOG_BYTES)),
             events: AtomicU64::new(0),
             pending: Arc::default(),
             counts: Default::default(),
@@ -177,7 +177,6 @@ pub fn settings(
         progress,
         leaderless: Ticks(3 * election.0),
         seed,
-        planted: None,
     }
 }
 
@@ -389,11 +388,7 @@ impl StoreAccess for Member {
         (*self.store()).now()
     }
 
-    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
-        StoreAccess::read(&*self.store(), fetch, audience)
-    }
-
-    fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
-        fetch.read_omitting(|| self.store(), audience, FETCH_PREVIOUS, values)
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
+        fetch.read(|| self.store(), audience, FETCH_PREVIOUS, values)
     }
 }

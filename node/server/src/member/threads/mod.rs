@@ -101,12 +101,12 @@ impl Threads {
         let sources = started.keyspace_sources();
         let Started { wal: mut recovered, store, lacks_store, quota, members, .. } = started;
         let identity = recovered.identity;
-        let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, SnapshotFiles::default(), None)
+        let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, SnapshotFiles::default())
             .caching(RECENT, SMALL_CACHE.min(config.space.cache_bytes));
         let loaded = store.applied().index;
         let consensus = startup::start(settings, &mut recovered, &store, sources)
             .or_kind(ErrorKind::Startup)?;
-        let consensus = Consensus::new(consensus).with_divergence_check();
+        let consensus = Consensus::new(consensus);
         let status = MemberStatus::new(consensus.view(), consensus.standing());
         let waiters = Waiters::new(identity.member, boot, replies);
         let auth = Authenticator::new(&config.auth, identity.cluster)?;
@@ -211,7 +211,7 @@ impl Parts {
             incoming: None,
         };
         let apply = Arc::new(Mutex::new(ApplyThread {
-            image: Image::of_size(config.space.write_buffer_bytes as usize),
+            image: Image::new(config.space.write_buffer_bytes as usize),
             member: share(),
             work,
             rows_due: None,
@@ -260,7 +260,6 @@ fn settings(config: &Config, state: &DurableState, boot: u64) -> MemberConfig {
         retention: RETENTION_BYTES,
         forwards: FORWARDS,
         seed: random_id(),
-        planted: None,
     }
 }
 

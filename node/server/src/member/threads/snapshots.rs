@@ -122,7 +122,7 @@ impl SnapshotThread {
         let mut values = Values::deferred();
         loop {
             let store = self.member.store();
-            let chunk = self.snapshots.lock().capture_with(&store, outgoing, offset, &mut values);
+            let chunk = self.snapshots.lock().capture(&store, outgoing, offset, &mut values);
             drop(store);
             if !values.is_waiting() {
                 return chunk.into_iter().for_each(|chunk| self.member.inbox.push(chunk));

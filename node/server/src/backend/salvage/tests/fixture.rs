@@ -16,7 +16,9 @@ use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::snap::file_name;
 use quorate_core::startup::Markers;
-use quorate_core::store::{BackupStep, Database, Image, Restoration, Step, Store};
+use quorate_core::store::{
+    BackupStep, Database, FULL_BATCH_BYTES, Image, Restoration, Step, Store, blocking,
+};
 use quorate_core::types::{ClusterId, HardState, LogId, NodeId, Term};
 use quorate_core::wal::{self, Found, Identity, Layout, Wal, Write};
 use tempfile::TempDir;
@@ -29,7 +31,7 @@ use crate::shared_file::SharedFile;
 use crate::startup::offline::{Salvage, salvage_stopped};
 
 const IDENTITY: Identity = Identity { cluster: ClusterId(7), member: NodeId(1) };
-const LAYOUT: Layout = Layout { segment_size: 8 << 10, planted: None };
+const LAYOUT: Layout = Layout { segment_size: 8 << 10 };
 
 /// Where a checkpoint goes.
 #[derive(Clone, Copy)]
@@ -65,7 +67,7 @@ impl Fixture {
         let (mut disk, mut ops) =
             (Disk::new(&data.wal()), Markers::of_restored(IDENTITY.cluster, 1));
         ops.iter().for_each(|op| Disk::new(data.member()).execute(op).unwrap());
-        Wal::create_empty(IDENTITY, LAYOUT, &mut ops);
+        Wal::create_empty(IDENTITY, &mut ops);
         ops.iter().for_each(|op| disk.execute(op).unwrap());
         let Ok(Found::Log(log)) = wal::recover(&disk, LAYOUT) else { panic!("no WAL") };
         Self {
@@ -74,7 +76,7 @@ impl Fixture {
             proposed: BTreeSet::new(),
             term: Term(1),
             storage: Some(Storage::open(&data.store()).unwrap()),
-            image: Image::new(None),
+            image: Image::new(FULL_BATCH_BYTES),
             wal: log.wal,
             disk,
             writes: 0,
@@ -232,7 +234,7 @@ impl Fixture {
             CheckpointTarget::Snapshot => {
                 let (mut capture, mut bytes) = (self.store.capture(IDENTITY.cluster), Vec::new());
                 while {
-                    let chunk = capture.next(&self.store, 4096);
+                    let chunk = blocking(|values| capture.next(&self.store, 4096, values));
                     bytes.extend(&chunk.bytes);
                     !chunk.last
                 } {}
@@ -276,7 +278,7 @@ impl Fixture {
 pub fn round_trip(store: &Store, path: &Path) -> Store {
     let (mut backup, mut bytes) = (store.back_up(), Vec::new());
     loop {
-        match backup.step(store, 1 << 20) {
+        match blocking(|values| backup.step(store, 1 << 20, values)) {
             BackupStep::Counting => {}
             BackupStep::Part(part, _) => bytes.extend(part),
             BackupStep::Done | BackupStep::Replaced => break,
