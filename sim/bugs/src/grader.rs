@@ -233,6 +233,12 @@ fn printed_lines(trace: &str) -> Vec<String> {
     printed
 }
 
+/// Formats a command for the shell.
+fn command_line(program: &Path, args: &[&str]) -> Result<String> {
+    let program = program.to_string_lossy();
+    Ok(shlex::try_join([&*program].into_iter().chain(args.iter().copied()))?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -253,10 +259,4 @@ mod tests {
                      verdict: VIOLATION\nLast events:\n  0.000020 heal\n";
         assert_eq!(printed_lines(trace), ["after 0.000010 n2: 1.5 votes"]);
     }
-}
-
-/// Formats a command for the shell.
-fn command_line(program: &Path, args: &[&str]) -> Result<String> {
-    let program = program.to_string_lossy();
-    Ok(shlex::try_join([&*program].into_iter().chain(args.iter().copied()))?)
 }
