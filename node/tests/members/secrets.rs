@@ -87,6 +87,7 @@ fn a_key_given_in_place_of_its_path_is_not_quoted() {
     }
     // As a separate argument, it looks like a flag.
     assert_hidden(key, &failure(&["--key-file", key]));
+    assert_hidden(key, &failure(&["ctl", "put", "k", key]));
     assert_hidden(key, &failure(&["grpc-proxy", "start", "--key", key]));
 }
 
@@ -103,8 +104,11 @@ fn a_misplaced_password_is_not_quoted() {
             Server::single().with(&format!("--auth-token={value}")).run_expecting_failure().1,
         );
     }
-    for flag in ["-password=hunter2", "-uroot:hunter2", "---password=hunter2"] {
+    for flag in ["-password=hunter2", "-uroot:hunter2", "---password=hunter2", "-phunter2"] {
         errors.push(failure(&["ctl", "version", flag]));
+    }
+    for without_value in ["--rev", "--order", "--dial-timeout"] {
+        errors.push(failure(&["ctl", "get", "k", without_value, "--password=hunter2"]));
     }
     let endpoints = format!("--endpoints=http://ann:hunter2@{}", free_address());
     errors.push(failure(&["ctl", "--debug", &endpoints, "get"]));

@@ -12,7 +12,6 @@ use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmResponse, DefragmentRequest};
 
 use super::endpoint;
-use super::flags::Flags;
 use super::print::Printer;
 use super::settings::Settings;
 use super::user::string_args;
@@ -57,12 +56,12 @@ async fn send(client: &Client, request: AlarmRequest) -> Result<AlarmResponse, F
 
 /// `defrag`
 pub async fn defragment(
-    flags: &Flags,
+    scope: &endpoint::Scope,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let mut failed = false;
-    for endpoint in endpoint::endpoints(flags, settings).await? {
+    for endpoint in endpoint::endpoints(scope, settings).await? {
         let begin = Instant::now();
         let response = Client::to(std::slice::from_ref(&endpoint), settings)?
             .call(RetryPolicy::Never, |channel| async move {

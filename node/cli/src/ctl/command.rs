@@ -1,478 +1,272 @@
-//! The command table. A new command needs a row in [`COMMANDS`] and an arm in `execute` (`mod.rs`).
+//! The commands. A new one needs a variant here, and an arm in `execute` (`mod.rs`).
+//!
+//! `override_usage` shows a command's positional arguments in its help.
 
-use super::flags::Flag;
+use clap::{CommandFactory, Parser, Subcommand};
+use quorate_common::version;
+
 use super::{
-    check, compaction, elect, endpoint, keep_alive, kv, lease, lock, member, mirror, quota_usage,
-    revert, role, snapshot, txn, user, watch,
+    api_version, check, compaction, elect, endpoint, keep_alive, kv, lease, lock, member, mirror,
+    quota_usage, revert, txn, user, watch,
 };
+use crate::utl;
 
-/// One command.
-pub struct Command {
-    /// The command's name, such as `["lease", "grant"]`.
-    pub words: &'static [&'static str],
-    /// The synopsis of its arguments, for the help.
-    pub arguments: &'static str,
-    /// A one-line description.
-    pub summary: &'static str,
-    /// The flags that it accepts besides the global ones.
-    pub flags: &'static [Flag],
-    /// Selects the handler in `execute`.
-    pub action: Action,
+/// Returns the definition of the commands, without the global flags.
+pub fn definition(name: &'static str) -> clap::Command {
+    let versions = format!("VERSION:\n  {}\n\nAPI VERSION:\n  {}", version::ETCD, api_version());
+    Command::command().name(name).after_help(versions)
 }
 
-/// Identifies a command's handler.
-#[derive(Clone, Copy)]
-pub enum Action {
-    AlarmDisarm,
-    AlarmList,
-    AuthDisable,
-    AuthEnable,
-    AuthStatus,
-    CheckDatascale,
-    CheckPerf,
+/// The command-line client for Quorate and etcd
+#[derive(Parser)]
+#[command(disable_help_subcommand = true)]
+pub enum Command {
+    /// Lists and disarms alarms
+    #[command(subcommand)]
+    Alarm(Alarm),
+    /// Enables, disables and shows authentication
+    #[command(subcommand)]
+    Auth(Auth),
+    /// Measures the performance and memory usage of a cluster
+    #[command(subcommand)]
+    Check(Check),
+    /// Checks the health of all members, in the format of etcdctl v2
     ClusterHealth,
-    Compaction,
+    /// Compacts the key-value history before a revision
+    #[command(override_usage = "<revision>")]
+    Compaction(compaction::Flags),
+    /// Prints a shell completion script
+    #[command(override_usage = "<bash|zsh|fish|powershell>")]
     Completion,
-    Defrag,
-    Del,
-    DowngradeCancel,
-    DowngradeEnable,
-    DowngradeValidate,
-    Elect,
-    EndpointHashKv,
-    EndpointHealth,
-    EndpointStatus,
-    Get,
-    LeaseGrant,
-    LeaseKeepAlive,
-    LeaseList,
-    LeaseRevoke,
-    LeaseTimeToLive,
-    Lock,
-    MakeMirror,
-    MemberAdd,
-    MemberList,
-    MemberPromote,
-    MemberRemove,
-    MemberUpdate,
+    /// Defragments the backend of each endpoint to reclaim disk space
+    Defrag(endpoint::Scope),
+    /// Deletes a key or a range of keys
+    #[command(override_usage = "<key> [range_end]")]
+    Del(kv::Del),
+    /// Downgrades the cluster version
+    #[command(subcommand)]
+    Downgrade(Downgrade),
+    /// Campaigns in an election, or observes its leader
+    #[command(override_usage = "<election-name> [proposal]")]
+    Elect(elect::Flags),
+    /// Shows the status, health or hash of each endpoint
+    Endpoint {
+        #[command(flatten)]
+        scope: endpoint::Scope,
+        #[command(subcommand)]
+        command: Endpoint,
+    },
+    /// Gets a key or a range of keys
+    #[command(override_usage = "<key> [range_end]")]
+    Get(kv::Get),
+    /// Grants, renews, revokes and lists leases
+    #[command(subcommand)]
+    Lease(Lease),
+    /// Acquires a lock and holds it while a command runs, or until interrupted
+    #[command(override_usage = "<lockname> [-- <program> [arguments ...]]")]
+    Lock(lock::Flags),
+    /// Mirrors keys and their later changes to another cluster
+    #[command(override_usage = "<destination>")]
+    MakeMirror(mirror::Flags),
+    /// Lists and changes the members of the cluster
+    #[command(subcommand)]
+    Member(Member),
+    /// Transfers leadership to another member
+    #[command(override_usage = "<memberID or name>")]
     MoveLeader,
-    Put,
-    Revert,
-    RoleAdd,
-    RoleDelete,
-    RoleGet,
-    RoleGrantPermission,
-    RoleList,
-    RoleRevokePermission,
-    SnapshotRestore,
-    SnapshotSave,
-    SnapshotStatus,
+    /// Writes a key
+    #[command(override_usage = "<key> <value> (<value> can also be given from stdin)")]
+    Put(kv::Put),
+    /// Returns keys to their state at an earlier revision; previews by default
+    #[command(override_usage = "--prefix <prefix> --rev <revision> [--through <revision> [--yes]]")]
+    Revert(revert::Flags),
+    /// Manages roles and their permissions
+    #[command(subcommand)]
+    Role(Role),
+    /// Saves, verifies and restores backups
+    #[command(subcommand)]
+    Snapshot(Snapshot),
+    /// Explains the cluster's health and problems, even without a quorum
     Status,
-    Txn,
-    Usage,
-    UserAdd,
-    UserDelete,
-    UserGet,
-    UserGrantRole,
-    UserList,
-    UserPasswd,
-    UserRevokeRole,
+    /// Runs requests atomically in a conditional transaction
+    Txn(txn::Flags),
+    /// Shows which prefixes and keys use the storage quota (Quorate only)
+    #[command(override_usage = "[prefix]")]
+    Usage(quota_usage::Flags),
+    /// Manages users and their roles
+    #[command(subcommand)]
+    User(User),
+    /// Prints the version
     Version,
-    Watch,
+    /// Watches a key or a range of keys for changes
+    #[command(override_usage = "<key> [range_end] [-- <program> [arguments ...]]")]
+    Watch(watch::Flags),
 }
 
-/// All commands, sorted by name.
-pub static COMMANDS: [Command; 56] = [
-    Command {
-        words: &["alarm", "disarm"],
-        arguments: "",
-        summary: "Disarms all alarms, which allows writes again",
-        flags: &[],
-        action: Action::AlarmDisarm,
-    },
-    Command {
-        words: &["alarm", "list"],
-        arguments: "",
-        summary: "Lists active alarms",
-        flags: &[],
-        action: Action::AlarmList,
-    },
-    Command {
-        words: &["auth", "disable"],
-        arguments: "",
-        summary: "Disables authentication",
-        flags: &[],
-        action: Action::AuthDisable,
-    },
-    Command {
-        words: &["auth", "enable"],
-        arguments: "",
-        summary: "Enables authentication",
-        flags: &[],
-        action: Action::AuthEnable,
-    },
-    Command {
-        words: &["auth", "status"],
-        arguments: "",
-        summary: "Shows whether authentication is enabled",
-        flags: &[],
-        action: Action::AuthStatus,
-    },
-    Command {
-        words: &["check", "datascale"],
-        arguments: " [options]",
-        summary: "Measures a server's memory usage for a given number of keys",
-        flags: &check::datascale::FLAGS,
-        action: Action::CheckDatascale,
-    },
-    Command {
-        words: &["check", "perf"],
-        arguments: " [options]",
-        summary: "Checks cluster throughput and latency under a 60-second workload",
-        flags: &check::perf::FLAGS,
-        action: Action::CheckPerf,
-    },
-    Command {
-        words: &["cluster-health"],
-        arguments: "",
-        summary: "Checks the health of all members, in the format of etcdctl v2",
-        flags: &[],
-        action: Action::ClusterHealth,
-    },
-    Command {
-        words: &["compaction"],
-        arguments: " [options] <revision>",
-        summary: "Compacts the key-value history before a revision",
-        flags: &compaction::FLAGS,
-        action: Action::Compaction,
-    },
-    Command {
-        words: &["completion"],
-        arguments: " <bash|zsh|fish|powershell>",
-        summary: "Prints a shell completion script",
-        flags: &[],
-        action: Action::Completion,
-    },
-    Command {
-        words: &["defrag"],
-        arguments: "",
-        summary: "Defragments the backend of each endpoint to reclaim disk space",
-        flags: &endpoint::FLAGS,
-        action: Action::Defrag,
-    },
-    Command {
-        words: &["del"],
-        arguments: " [options] <key> [range_end]",
-        summary: "Deletes a key or a range of keys",
-        flags: &kv::DEL,
-        action: Action::Del,
-    },
-    Command {
-        words: &["downgrade", "cancel"],
-        arguments: "",
-        summary: "Cancels a downgrade, so that the cluster version can rise again",
-        flags: &[],
-        action: Action::DowngradeCancel,
-    },
-    Command {
-        words: &["downgrade", "enable"],
-        arguments: " <TARGET_VERSION>",
-        summary: "Starts a downgrade of the cluster to the previous minor version",
-        flags: &[],
-        action: Action::DowngradeEnable,
-    },
-    Command {
-        words: &["downgrade", "validate"],
-        arguments: " <TARGET_VERSION>",
-        summary: "Checks whether the cluster can be downgraded to a version",
-        flags: &[],
-        action: Action::DowngradeValidate,
-    },
-    Command {
-        words: &["elect"],
-        arguments: " [options] <election-name> [proposal]",
-        summary: "Campaigns in an election, or observes its leader",
-        flags: &elect::FLAGS,
-        action: Action::Elect,
-    },
-    Command {
-        words: &["endpoint", "hashkv"],
-        arguments: "",
-        summary: "Prints the hash of the key-value history on each endpoint",
-        flags: &endpoint::HASH_KV,
-        action: Action::EndpointHashKv,
-    },
-    Command {
-        words: &["endpoint", "health"],
-        arguments: "",
-        summary: "Checks the health of each endpoint",
-        flags: &endpoint::FLAGS,
-        action: Action::EndpointHealth,
-    },
-    Command {
-        words: &["endpoint", "status"],
-        arguments: "",
-        summary: "Prints the status of each endpoint",
-        flags: &endpoint::FLAGS,
-        action: Action::EndpointStatus,
-    },
-    Command {
-        words: &["get"],
-        arguments: " [options] <key> [range_end]",
-        summary: "Gets a key or a range of keys",
-        flags: &kv::GET,
-        action: Action::Get,
-    },
-    Command {
-        words: &["lease", "grant"],
-        arguments: " <ttl>",
-        summary: "Grants a lease with a TTL in seconds",
-        flags: &[],
-        action: Action::LeaseGrant,
-    },
-    Command {
-        words: &["lease", "keep-alive"],
-        arguments: " [options] <leaseID>",
-        summary: "Keeps a lease alive by renewing it",
-        flags: &keep_alive::FLAGS,
-        action: Action::LeaseKeepAlive,
-    },
-    Command {
-        words: &["lease", "list"],
-        arguments: "",
-        summary: "Lists all active leases",
-        flags: &[],
-        action: Action::LeaseList,
-    },
-    Command {
-        words: &["lease", "revoke"],
-        arguments: " <leaseID>",
-        summary: "Revokes a lease and deletes its keys",
-        flags: &[],
-        action: Action::LeaseRevoke,
-    },
-    Command {
-        words: &["lease", "timetolive"],
-        arguments: " [options] <leaseID>",
-        summary: "Shows the remaining TTL of a lease",
-        flags: &lease::TIME_TO_LIVE,
-        action: Action::LeaseTimeToLive,
-    },
-    Command {
-        words: &["lock"],
-        arguments: " [options] <lockname> [-- <program> [arguments ...]]",
-        summary: "Acquires a lock and holds it while a command runs, or until interrupted",
-        flags: &lock::FLAGS,
-        action: Action::Lock,
-    },
-    Command {
-        words: &["make-mirror"],
-        arguments: " [options] <destination>",
-        summary: "Mirrors keys and their later changes to another cluster",
-        flags: &mirror::FLAGS,
-        action: Action::MakeMirror,
-    },
-    Command {
-        words: &["member", "add"],
-        arguments: " <memberName> [options]",
-        summary: "Adds a member and prints its startup settings",
-        flags: &member::ADD,
-        action: Action::MemberAdd,
-    },
-    Command {
-        words: &["member", "list"],
-        arguments: "",
-        summary: "Lists the members of the cluster",
-        flags: &member::LIST,
-        action: Action::MemberList,
-    },
-    Command {
-        words: &["member", "promote"],
-        arguments: " <memberID or name>",
-        summary: "Promotes a learner to a voting member",
-        flags: &[],
-        action: Action::MemberPromote,
-    },
-    Command {
-        words: &["member", "remove"],
-        arguments: " <memberID or name>",
-        summary: "Permanently removes a member, which then exits",
-        flags: &[],
-        action: Action::MemberRemove,
-    },
-    Command {
-        words: &["member", "update"],
-        arguments: " <memberID or name> [options]",
-        summary: "Updates the peer URLs of a member",
-        flags: &member::UPDATE,
-        action: Action::MemberUpdate,
-    },
-    Command {
-        words: &["move-leader"],
-        arguments: " <memberID or name>",
-        summary: "Transfers leadership to another member",
-        flags: &[],
-        action: Action::MoveLeader,
-    },
-    Command {
-        words: &["put"],
-        arguments: " [options] <key> <value> (<value> can also be given from stdin)",
-        summary: "Writes a key",
-        flags: &kv::PUT,
-        action: Action::Put,
-    },
-    Command {
-        words: &["revert"],
-        arguments: " --prefix <prefix> --rev <revision> [--through <revision> [--yes]]",
-        summary: "Returns keys to their state at an earlier revision; previews by default",
-        flags: &revert::FLAGS,
-        action: Action::Revert,
-    },
-    Command {
-        words: &["role", "add"],
-        arguments: " <role>",
-        summary: "Creates a role with no permissions",
-        flags: &[],
-        action: Action::RoleAdd,
-    },
-    Command {
-        words: &["role", "delete"],
-        arguments: " <role>",
-        summary: "Deletes a role and revokes it from all users",
-        flags: &[],
-        action: Action::RoleDelete,
-    },
-    Command {
-        words: &["role", "get"],
-        arguments: " <role>",
-        summary: "Shows the permissions of a role",
-        flags: &[],
-        action: Action::RoleGet,
-    },
-    Command {
-        words: &["role", "grant-permission"],
-        arguments: " [options] <role> <read|write|readwrite> <key> [range_end]",
-        summary: "Grants a role permission on a key or a range of keys",
-        flags: &role::RANGE,
-        action: Action::RoleGrantPermission,
-    },
-    Command {
-        words: &["role", "list"],
-        arguments: "",
-        summary: "Lists all roles",
-        flags: &[],
-        action: Action::RoleList,
-    },
-    Command {
-        words: &["role", "revoke-permission"],
-        arguments: " [options] <role> <key> [range_end]",
-        summary: "Revokes a role's permission on an exact key or range",
-        flags: &role::RANGE,
-        action: Action::RoleRevokePermission,
-    },
-    Command {
-        words: &["snapshot", "restore"],
-        arguments: " <filename> --data-dir <output dir> [options]",
-        summary: "Restores a backup into a new data directory (also in quorate utl)",
-        flags: &snapshot::RESTORE,
-        action: Action::SnapshotRestore,
-    },
-    Command {
-        words: &["snapshot", "save"],
-        arguments: " <filename>",
-        summary: "Saves a backup of the cluster's data to a file",
-        flags: &[],
-        action: Action::SnapshotSave,
-    },
-    Command {
-        words: &["snapshot", "status"],
-        arguments: " <filename>",
-        summary: "Verifies a backup and prints its status (also in quorate utl)",
-        flags: &[],
-        action: Action::SnapshotStatus,
-    },
-    Command {
-        words: &["status"],
-        arguments: "",
-        summary: "Explains the cluster's health and problems, even without a quorum",
-        flags: &[],
-        action: Action::Status,
-    },
-    Command {
-        words: &["txn"],
-        arguments: " [options]",
-        summary: "Runs requests atomically in a conditional transaction",
-        flags: &txn::FLAGS,
-        action: Action::Txn,
-    },
-    Command {
-        words: &["usage"],
-        arguments: " [options] [prefix]",
-        summary: "Shows which prefixes and keys use the storage quota (Quorate only)",
-        flags: &quota_usage::FLAGS,
-        action: Action::Usage,
-    },
-    Command {
-        words: &["user", "add"],
-        arguments: " [options] <user>[:<password>]",
-        summary: "Creates a user",
-        flags: &user::ADD,
-        action: Action::UserAdd,
-    },
-    Command {
-        words: &["user", "delete"],
-        arguments: " <user>",
-        summary: "Deletes a user",
-        flags: &[],
-        action: Action::UserDelete,
-    },
-    Command {
-        words: &["user", "get"],
-        arguments: " [options] <user>",
-        summary: "Shows the roles of a user",
-        flags: &user::GET,
-        action: Action::UserGet,
-    },
-    Command {
-        words: &["user", "grant-role"],
-        arguments: " <user> <role>",
-        summary: "Grants a role to a user",
-        flags: &[],
-        action: Action::UserGrantRole,
-    },
-    Command {
-        words: &["user", "list"],
-        arguments: "",
-        summary: "Lists all users",
-        flags: &[],
-        action: Action::UserList,
-    },
-    Command {
-        words: &["user", "passwd"],
-        arguments: " [options] <user>",
-        summary: "Changes the password of a user",
-        flags: &user::PASSWD,
-        action: Action::UserPasswd,
-    },
-    Command {
-        words: &["user", "revoke-role"],
-        arguments: " <user> <role>",
-        summary: "Revokes a role from a user",
-        flags: &[],
-        action: Action::UserRevokeRole,
-    },
-    Command {
-        words: &["version"],
-        arguments: "",
-        summary: "Prints the version",
-        flags: &[],
-        action: Action::Version,
-    },
-    Command {
-        words: &["watch"],
-        arguments: " [options] <key> [range_end] [-- <program> [arguments ...]]",
-        summary: "Watches a key or a range of keys for changes",
-        flags: &watch::FLAGS,
-        action: Action::Watch,
-    },
-];
+#[derive(Subcommand)]
+pub enum Alarm {
+    /// Disarms all alarms, which allows writes again
+    Disarm,
+    /// Lists active alarms
+    List,
+}
+
+#[derive(Subcommand)]
+pub enum Auth {
+    /// Disables authentication
+    Disable,
+    /// Enables authentication
+    Enable,
+    /// Shows whether authentication is enabled
+    Status,
+}
+
+#[derive(Subcommand)]
+pub enum Check {
+    /// Measures a server's memory usage for a given number of keys
+    #[command(mut_arg("prefix", |it| it.default_value("/etcdctl-check-datascale/")))]
+    Datascale(check::Flags),
+    /// Checks cluster throughput and latency under a 60-second workload
+    #[command(mut_arg("prefix", |it| it.default_value("/etcdctl-check-perf/")))]
+    Perf(check::Flags),
+}
+
+#[derive(Subcommand)]
+pub enum Downgrade {
+    /// Cancels a downgrade, so that the cluster version can rise again
+    Cancel,
+    /// Starts a downgrade of the cluster to the previous minor version
+    #[command(override_usage = "<TARGET_VERSION>")]
+    Enable,
+    /// Checks whether the cluster can be downgraded to a version
+    #[command(override_usage = "<TARGET_VERSION>")]
+    Validate,
+}
+
+#[derive(Subcommand)]
+pub enum Endpoint {
+    /// Prints the hash of the key-value history on each endpoint
+    Hashkv(endpoint::HashKv),
+    /// Checks the health of each endpoint
+    Health,
+    /// Prints the status of each endpoint
+    Status,
+}
+
+#[derive(Subcommand)]
+pub enum Lease {
+    /// Grants a lease with a TTL in seconds
+    #[command(override_usage = "<ttl>")]
+    Grant,
+    /// Keeps a lease alive by renewing it
+    #[command(override_usage = "<leaseID>")]
+    KeepAlive(keep_alive::Flags),
+    /// Lists all active leases
+    List,
+    /// Revokes a lease and deletes its keys
+    #[command(override_usage = "<leaseID>")]
+    Revoke,
+    /// Shows the remaining TTL of a lease
+    #[command(override_usage = "<leaseID>")]
+    Timetolive(lease::TimeToLive),
+}
+
+#[derive(Subcommand)]
+pub enum Member {
+    /// Adds a member and prints its startup settings
+    #[command(override_usage = "<memberName>")]
+    Add(member::Add),
+    /// Lists the members of the cluster
+    List(kv::Consistency),
+    /// Promotes a learner to a voting member
+    #[command(override_usage = "<memberID or name>")]
+    Promote,
+    /// Permanently removes a member, which then exits
+    #[command(override_usage = "<memberID or name>")]
+    Remove,
+    /// Updates the peer URLs of a member
+    #[command(override_usage = "<memberID or name>")]
+    Update(member::Update),
+}
+
+#[derive(Subcommand)]
+pub enum Role {
+    /// Creates a role with no permissions
+    #[command(override_usage = "<role>")]
+    Add,
+    /// Deletes a role and revokes it from all users
+    #[command(override_usage = "<role>")]
+    Delete,
+    /// Shows the permissions of a role
+    #[command(override_usage = "<role>")]
+    Get,
+    /// Grants a role permission on a key or a range of keys
+    #[command(override_usage = "<role> <read|write|readwrite> <key> [range_end]")]
+    GrantPermission(kv::Keys),
+    /// Lists all roles
+    List,
+    /// Revokes a role's permission on an exact key or range
+    #[command(override_usage = "<role> <key> [range_end]")]
+    RevokePermission(kv::Keys),
+}
+
+#[derive(Subcommand)]
+pub enum Snapshot {
+    /// Restores a backup into a new data directory (also in quorate utl)
+    #[command(override_usage = "<filename> --data-dir <output dir>")]
+    Restore(utl::Restore),
+    /// Saves a backup of the cluster's data to a file
+    #[command(override_usage = "<filename>")]
+    Save,
+    /// Verifies a backup and prints its status (also in quorate utl)
+    #[command(override_usage = "<filename>")]
+    Status,
+}
+
+#[derive(Subcommand)]
+pub enum User {
+    /// Creates a user
+    #[command(override_usage = "<user>[:<password>]")]
+    Add(user::Add),
+    /// Deletes a user
+    #[command(override_usage = "<user>")]
+    Delete,
+    /// Shows the roles of a user
+    #[command(override_usage = "<user>")]
+    Get(user::Get),
+    /// Grants a role to a user
+    #[command(override_usage = "<user> <role>")]
+    GrantRole,
+    /// Lists all users
+    List,
+    /// Changes the password of a user
+    #[command(override_usage = "<user>")]
+    Passwd(user::Prompt),
+    /// Revokes a role from a user
+    #[command(override_usage = "<user> <role>")]
+    RevokeRole,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::flags::Parser;
+
+    /// clap checks only at run time that a field has the type that its parser returns.
+    #[test]
+    fn every_command_parses_with_its_defaults() {
+        for command in definition("ctl").get_subcommands() {
+            let name = command.get_name();
+            let mut paths: Vec<_> =
+                command.get_subcommands().map(|it| vec![name, it.get_name()]).collect();
+            if paths.is_empty() {
+                paths.push(vec![name]);
+            }
+            for path in paths {
+                let names = path.iter().map(|name| (*name).to_owned()).collect();
+                let mut parser = Parser::new(definition("ctl"), names, &[]);
+                assert_eq!(parser.parse::<Command>(&[]).err(), None, "{path:?}");
+            }
+        }
+    }
+}

@@ -1,18 +1,22 @@
 //! `compaction`: discards the history before a revision.
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
 use quorate_core::api::etcdserverpb::CompactionRequest;
 
-use super::flags::{Flag, Flags};
 use super::print::Printer;
 use super::settings::Settings;
 
 /// The flags of `compaction`.
-pub static FLAGS: [Flag; 1] =
-    [Flag::switch("physical", "wait until the compacted revisions are removed from the backend")];
+#[derive(Args)]
+pub struct Flags {
+    /// Wait until the compacted revisions are removed from the backend
+    #[arg(long)]
+    physical: bool,
+}
 
 /// `compaction <revision>`
 pub async fn compaction(
@@ -26,7 +30,7 @@ pub async fn compaction(
     };
     let revision = go::parse_decimal(&String::from_utf8_lossy(revision))
         .map_err(|error| Failure::new(Exit::Error, error))?;
-    let request = CompactionRequest { revision, physical: flags.bool("physical") };
+    let request = CompactionRequest { revision, physical: flags.physical };
     Client::new(settings)?
         .call(
             RetryPolicy::Never,

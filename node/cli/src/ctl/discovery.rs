@@ -7,14 +7,13 @@ use quorate_client::dns::{Domain, Record, SrvService, server_of};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::to_stderr;
 
-use super::flags::Flags;
-use super::settings::Settings;
+use super::settings::{Global, Settings};
 
 /// Returns the discovery domain, if one is set.
-pub fn domain(flags: &Flags) -> Result<Option<Domain>, Failure> {
+fn domain(flags: &Global) -> Result<Option<Domain>, Failure> {
     let invalid = |reason| Failure::new(Exit::Arguments, reason);
-    let [name, suffix, server] =
-        ["discovery-srv", "discovery-srv-name", "discovery-dns"].map(|name| flags.text(name));
+    let Global { discovery_srv: name, discovery_srv_name: suffix, discovery_dns: server, .. } =
+        flags;
     if name.is_empty() {
         return Ok(None);
     }
@@ -23,14 +22,14 @@ pub fn domain(flags: &Flags) -> Result<Option<Domain>, Failure> {
 }
 
 /// Replaces the endpoints in `settings` with discovered ones, if a domain is set.
-pub async fn find_endpoints(settings: &mut Settings, flags: &Flags) -> Result<(), Failure> {
+pub async fn find_endpoints(settings: &mut Settings, flags: &Global) -> Result<(), Failure> {
     let Some(domain) = domain(flags)? else { return Ok(()) };
     let failed = |reason| Failure::new(Exit::Error, format!("--discovery-srv: {reason}"));
     let records = domain.records(SrvService::Clients).await.map_err(failed)?;
     let (plain, secure): (Vec<Record>, Vec<Record>) =
         records.into_iter().partition(|record| !record.is_secure);
     let mut endpoints: Vec<String> = secure.iter().map(Record::url).collect();
-    if flags.bool("insecure-discovery") {
+    if flags.insecure_discovery {
         endpoints.extend(plain.iter().map(Record::url));
     } else {
         for record in &plain {

@@ -9,6 +9,7 @@ use std::io::Write;
 use std::pin::pin;
 
 use bytes::Bytes;
+use clap::Args;
 use quorate_client::client::{Client, revision};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::watchers::Watchers;
@@ -18,14 +19,17 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::mvccpb::event::EventType;
 
 use super::contender::{self, CANCELED, Contender};
-use super::flags::{Flag, Flags};
 use super::kv;
 use super::print::Printer;
 use super::settings::Settings;
 
 /// The flags of `elect`.
-pub static FLAGS: [Flag; 1] =
-    [Flag::switch("listen", "observe the election without campaigning").short('l')];
+#[derive(Args)]
+pub struct Flags {
+    /// Observe the election without campaigning
+    #[arg(short, long)]
+    listen: bool,
+}
 
 /// The TTL of a candidate's lease, in seconds.
 const TTL: i64 = 60;
@@ -38,7 +42,7 @@ pub async fn elect(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let bad = |text: &str| Err(Failure::new(Exit::Arguments, text));
-    match (args, flags.bool("listen")) {
+    match (args, flags.listen) {
         ([name, proposal], false) => {
             let client = Client::with_given_timeout(settings)?;
             let contender = Contender::new(&client, name, TTL).await?;

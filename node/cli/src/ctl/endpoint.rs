@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -15,20 +16,26 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::store::alarm_name;
 use tokio::task::JoinSet;
 
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
 use super::{hint, member, status};
 use crate::output::Format;
 
-const CLUSTER: Flag = Flag::switch("cluster", "query all cluster members instead of --endpoints");
-
-/// The flags of `endpoint status` and `endpoint health`.
-pub static FLAGS: [Flag; 1] = [CLUSTER];
+/// The flag that selects the members that a command queries.
+#[derive(Args)]
+pub struct Scope {
+    /// Query all cluster members instead of --endpoints
+    #[arg(long, global = true)]
+    cluster: bool,
+}
 
 /// The flags of `endpoint hashkv`.
-pub static HASH_KV: [Flag; 2] =
-    [CLUSTER, Flag::new("rev", Kind::Int, "0", "maximum revision to hash; 0 means the latest")];
+#[derive(Args)]
+pub struct HashKv {
+    /// Maximum revision to hash; 0 means the latest
+    #[arg(long, default_value_t)]
+    rev: i64,
+}
 
 /// The key that is read to see whether there is a quorum. It need not exist.
 const PROBE: &str = "health";
@@ -62,7 +69,7 @@ pub struct EndpointHash {
 
 /// `endpoint status`
 pub async fn status(
-    flags: &Flags,
+    scope: &Scope,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
@@ -72,7 +79,7 @@ pub async fn status(
     let query = |endpoint: String, settings| async move {
         (status_of(&endpoint, &settings).await, endpoint)
     };
-    for (result, endpoint) in query_each(flags, settings, query).await? {
+    for (result, endpoint) in query_each(scope, settings, query).await? {
         match result {
             Ok(status) => list.push(EndpointStatus { endpoint, status }),
             Err(failure) => {
@@ -88,12 +95,12 @@ pub async fn status(
 
 /// `endpoint health`
 pub async fn health(
-    flags: &Flags,
+    scope: &Scope,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let query = |endpoint, settings| async move { health_of(endpoint, &settings).await };
-    let list = query_each(flags, settings, query).await?;
+    let list = query_each(scope, settings, query).await?;
     printer.endpoint_health(&list)?;
     if settings.format == Format::Simple {
         for EndpointHealth { endpoint, error, .. } in &list {
@@ -111,15 +118,16 @@ pub async fn health(
 
 /// `endpoint hashkv`
 pub async fn hash_kv(
-    flags: &Flags,
+    flags: &HashKv,
+    scope: &Scope,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     authenticate(settings).await?;
     let mut list = Vec::new();
     let mut failed = Ok(());
-    for endpoint in endpoints(flags, settings).await? {
-        match hash_of(&endpoint, flags.int("rev"), settings).await {
+    for endpoint in endpoints(scope, settings).await? {
+        match hash_of(&endpoint, flags.rev, settings).await {
             Ok(hash) => list.push(EndpointHash { endpoint, hash }),
             Err(failure) => {
                 to_stderr!("Failed to get the hash of endpoint {endpoint} ({})", failure.text);
@@ -133,12 +141,12 @@ pub async fn hash_kv(
 
 /// Queries all endpoints concurrently, since each unresponsive one takes the full timeout.
 async fn query_each<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
-    flags: &Flags,
+    scope: &Scope,
     settings: &Settings,
     query: impl Fn(String, Settings) -> F,
 ) -> Result<Vec<T>, Failure> {
     let mut queries = JoinSet::new();
-    for (index, endpoint) in endpoints(flags, settings).await?.into_iter().enumerate() {
+    for (index, endpoint) in endpoints(scope, settings).await?.into_iter().enumerate() {
         let result = query(endpoint, settings.clone());
         queries.spawn(async move { (index, result.await) });
     }
@@ -165,8 +173,8 @@ async fn authenticated_client(
 }
 
 /// Returns the configured endpoints, or all members' client URLs with `--cluster`.
-pub async fn endpoints(flags: &Flags, settings: &Settings) -> Result<Vec<String>, Failure> {
-    if !flags.bool("cluster") {
+pub async fn endpoints(scope: &Scope, settings: &Settings) -> Result<Vec<String>, Failure> {
+    if !scope.cluster {
         return Ok(settings.endpoints.clone());
     }
     // A member that has restarted without a quorum holds `MemberList`, but serves its view.

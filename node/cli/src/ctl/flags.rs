@@ -1,54 +1,57 @@
-//! Parses flags as etcdctl does: before or after the command, as `--name value` or `--name=value`,
-//! until `--`. A boolean takes a value only as `--name=value`.
+//! Makes clap read flags, and report errors, as etcdctl does.
 //!
-//! Flags are declared in tables. Values are validated during parsing and stored verbatim. Defaults
-//! are not stored, so a command can tell whether a flag was set.
+//! Commands declare their flags with clap's derive macros, and [`go_syntax`] adapts them all:
+//!
+//! | Type | Accepts |
+//! |---|---|
+//! | `bool` | `--name`, `--name=false`, but no separate value |
+//! | `i64`, `u64` | `-1`, `0x10`, `1_000` |
+//! | any other | the next argument, even if that starts with a dash |
+//!
+//! Each command counts its own positional arguments, because etcdctl has a message for each case.
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
+use std::any::TypeId;
+use std::error::Error as _;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use quorate_common::go;
 
-/// One flag.
-pub struct Flag {
-    /// The name, without dashes.
-    pub name: &'static str,
-    /// Its short form: `-w` for `--write-out`.
-    pub short: Option<char>,
-    /// The type of its value.
-    pub kind: Kind,
-    /// Its value, as text, when it is not given.
-    pub default: &'static str,
-    /// What it does, in one line.
-    pub help: &'static str,
+/// The ID of a command's positional arguments.
+const POSITIONAL: &str = "positional";
+
+/// The flags whose value may contain a password or a token.
+const SECRET_FLAGS: [&str; 6] = [
+    "--auth-jwt-token",
+    "--dest-password",
+    "--dest-user",
+    "--new-user-password",
+    "--password",
+    "--user",
+];
+
+const NOT_UTF8: &str = "not valid UTF-8";
+
+/// Parses the arguments of one command in a tree of subcommands.
+pub struct Parser {
+    root: Command,
+    /// The names that lead to the selected command, such as `["lease", "grant"]`.
+    path: Vec<String>,
 }
 
-/// The type of a flag's value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
-    /// true or false.
-    Bool,
-    /// A signed integer.
-    Int,
-    /// An unsigned integer.
-    Unsigned,
-    /// A Go duration, such as `5s`.
-    Duration,
-    /// Any text.
-    Text,
-    /// Any bytes: a key, or a part of one.
-    Bytes,
-    /// A comma-separated list. Repeating the flag appends to it.
-    List,
-}
-
-/// The flags that a command knows, with the values given to them.
-pub struct Flags {
-    known: Vec<&'static Flag>,
-    given: BTreeMap<&'static str, Vec<u8>>,
-    before_dashes: Option<usize>,
+/// A valid command line.
+pub struct Parsed<T> {
+    /// The values of the flags.
+    pub flags: T,
+    /// The positional arguments.
+    pub args: Vec<Vec<u8>>,
+    /// The number of positional arguments before `--`, if that was present.
+    pub before_dashes: Option<usize>,
+    /// The flags of the selected command, including the shared ones.
+    pub matches: ArgMatches,
 }
 
 /// Why parsing stopped.
@@ -60,321 +63,319 @@ pub enum ParseError {
     Invalid(String),
 }
 
-impl Flag {
-    /// Declares a flag without a short form.
-    pub const fn new(
-        name: &'static str,
-        kind: Kind,
-        default: &'static str,
-        help: &'static str,
-    ) -> Self {
-        Self { name, short: None, kind, default, help }
-    }
-
-    /// Declares a boolean that defaults to false.
-    pub const fn switch(name: &'static str, help: &'static str) -> Self {
-        Self::new(name, Kind::Bool, "false", help)
-    }
-
-    /// Adds a short form.
-    pub const fn short(mut self, letter: char) -> Self {
-        self.short = Some(letter);
-        self
-    }
-
-    fn check(&self, value: &[u8]) -> Result<(), String> {
-        let value = match str::from_utf8(value) {
-            Ok(value) => value,
-            Err(_) if self.kind == Kind::Bytes => return Ok(()),
-            Err(_) => return Err("not valid UTF-8".to_owned()),
-        };
-        match self.kind {
-            Kind::Bool => go::parse_bool(value).map(drop),
-            Kind::Int => go::parse_int(value).map(drop),
-            Kind::Unsigned => go::parse_unsigned(value).map(drop),
-            Kind::Duration => go::parse_duration(value).map(drop),
-            Kind::Text | Kind::Bytes | Kind::List => Ok(()),
-        }
-    }
+/// Parses the flags that `T` declares.
+pub fn parse<T: Args>(words: &[impl AsRef<[u8]>]) -> Result<Parsed<T>, ParseError> {
+    let words: Vec<_> = words.iter().map(|word| OsString::from_vec(word.as_ref().into())).collect();
+    Parser::new(T::augment_args(Command::new("flags")), Vec::new(), &[]).parse(&words)
 }
 
-impl Flags {
-    /// Creates a parser for these flags.
-    pub fn new(known: Vec<&'static Flag>) -> Self {
-        Self { known, given: BTreeMap::new(), before_dashes: None }
+/// Returns the items of a list flag, without surrounding whitespace and quotes.
+pub fn list(values: &[String]) -> Vec<String> {
+    let items = values.iter().flat_map(|value| value.split(','));
+    let items = items.map(|item| item.trim().trim_matches('"'));
+    items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+impl Parser {
+    /// Selects the command at `path`, and adds the `shared` flags to it. The other commands are
+    /// left alone, because preparing them all would slow down every start.
+    pub fn new(root: Command, path: Vec<String>, shared: &[Arg]) -> Self {
+        let root = root.no_binary_name(true).args_override_self(true);
+        Self { root: prepare(root, &path, shared), path }
     }
 
-    /// Parses the flags, and returns the positional arguments.
-    pub fn parse(&mut self, args: &[OsString]) -> Result<Vec<Vec<u8>>, ParseError> {
-        let mut positional = Vec::new();
-        let mut args = args.iter().map(|arg| arg.as_bytes());
-        while let Some(arg) = args.next() {
-            match arg {
-                b"--" => {
-                    self.before_dashes = Some(positional.len());
-                    positional.extend(args.map(<[u8]>::to_vec));
-                    break;
-                }
-                [b'-', b'-', long @ ..] => self.take_long(long, &mut args)?,
-                [b'-', letters @ ..] if !letters.is_empty() => {
-                    self.take_short(&text(letters), &mut args)?;
-                }
-                other => positional.push(other.to_vec()),
-            }
-        }
-        Ok(positional)
-    }
-
-    /// Returns the number of positional arguments before `--`, if that was present.
-    pub const fn before_dashes(&self) -> Option<usize> {
-        self.before_dashes
-    }
-
-    /// Returns whether a flag before the command consumes the next argument.
-    pub fn takes_next(&self, arg: &str) -> bool {
-        if arg.contains('=') || arg == "--help" || arg == "-h" {
-            return false;
-        }
-        let flag = match arg.strip_prefix("--") {
-            Some(name) => self.known.iter().find(|flag| flag.name == name),
-            None => self
-                .known
-                .iter()
-                .find(|flag| flag.short.is_some() && flag.short == arg.chars().nth(1)),
-        };
-        // In `-wjson` the value follows the letter in the same argument.
-        let alone = arg.starts_with("--") || arg.chars().count() == 2;
-        alone && flag.is_none_or(|flag| flag.kind != Kind::Bool)
-    }
-
-    /// Sets a flag from another source, such as the environment.
-    pub fn set(&mut self, name: &str, value: &[u8]) -> Result<(), String> {
-        let flag = self.flag(name);
-        self.store(flag, value)
-    }
-
-    /// Returns whether the flag was set explicitly.
-    pub fn is_given(&self, name: &str) -> bool {
-        self.given.contains_key(self.flag(name).name)
-    }
-
-    /// Returns a flag's value as text.
-    pub fn text(&self, name: &str) -> &str {
-        str::from_utf8(self.bytes(name)).expect("checked when it was set")
-    }
-
-    /// Returns a flag's raw value, or its default.
-    pub fn bytes(&self, name: &str) -> &[u8] {
-        let flag = self.flag(name);
-        self.given.get(flag.name).map_or(flag.default.as_bytes(), Vec::as_slice)
-    }
-
-    /// Returns the value of a boolean flag.
-    pub fn bool(&self, name: &str) -> bool {
-        go::parse_bool(self.text(name)).expect("checked when it was set")
-    }
-
-    /// Returns the value of an integer flag.
-    pub fn int(&self, name: &str) -> i64 {
-        go::parse_int(self.text(name)).expect("checked when it was set")
-    }
-
-    /// Returns the value of a duration flag.
-    pub fn duration(&self, name: &str) -> Duration {
-        go::parse_duration(self.text(name)).expect("checked when it was set")
-    }
-
-    /// Returns the items of a list flag, without surrounding whitespace and quotes.
-    pub fn list(&self, name: &str) -> Vec<String> {
-        let parts = self.text(name).split(',').map(|part| part.trim().trim_matches('"'));
-        parts.filter(|part| !part.is_empty()).map(str::to_owned).collect()
-    }
-
-    fn take_long<'a>(
+    /// Parses the arguments of the selected command. A group such as `lease` requests its help.
+    pub fn parse<T: FromArgMatches>(
         &mut self,
-        long: &[u8],
-        rest: &mut impl Iterator<Item = &'a [u8]>,
-    ) -> Result<(), ParseError> {
-        let mut parts = long.splitn(2, |byte| *byte == b'=');
-        let (name, value) = (parts.next().map(text).unwrap_or_default(), parts.next());
-        if name.is_empty() || name.starts_with('-') {
-            // Omit the value, as it may be secret: `---password=secret`.
-            let shown = if name.is_empty() { text(long) } else { name };
-            return Err(ParseError::Invalid(format!("bad flag syntax: --{shown}")));
+        words: &[OsString],
+    ) -> Result<Parsed<T>, ParseError> {
+        let after_dashes = self.scan(words)?;
+        let line = self.path.iter().map(OsStr::new).chain(words.iter().map(OsString::as_os_str));
+        let matches = self.root.try_get_matches_from_mut(line);
+        let matches = matches.map_err(|error| self.translate(&error, words))?;
+        if self.selected().has_subcommands() {
+            return Err(ParseError::Help);
         }
-        let Some(flag) = self.known.iter().copied().find(|flag| flag.name == name) else {
-            return Err(unknown(name == "help", || format!("unknown flag: --{name}")));
+        let flags = T::from_arg_matches(&matches).map_err(|error| self.translate(&error, words))?;
+        let mut matches = matches;
+        while let Some((_, subcommand)) = matches.remove_subcommand() {
+            matches = subcommand;
+        }
+        let args = matches.try_get_raw(POSITIONAL).ok().flatten().unwrap_or_default();
+        let args: Vec<_> = args.map(|arg| arg.as_bytes().to_vec()).collect();
+        let before_dashes = after_dashes.map(|count| args.len().saturating_sub(count));
+        Ok(Parsed { flags, args, before_dashes, matches })
+    }
+
+    /// Returns the help of the selected command. Its `override_usage` shows only its arguments.
+    pub fn help(&mut self) -> String {
+        // This copies a group's flags into its commands.
+        self.root.build();
+        let name = self.commands().map(Command::get_name).collect::<Vec<_>>().join(" ");
+        let command = self.selected();
+        let arguments = match command.get_overridden_usage() {
+            Some(arguments) => format!(" {arguments}"),
+            None if command.has_subcommands() => " <command>".to_owned(),
+            None => String::new(),
         };
-        let missing = || format!("flag needs an argument: --{name}");
-        let value = value_of(flag, value, rest).ok_or_else(|| ParseError::Invalid(missing()))?;
-        self.store_argument(flag, value)
+        let template = format!(
+            "NAME:\n  {name} - {{about}}\n\nUSAGE:\n  {name} [options]{arguments}\n\n\
+             {{all-args}}{{after-help}}"
+        );
+        command.clone().help_template(template).render_help().to_string()
     }
 
-    /// Parses `-w json`, `-w=json` or `-wjson`. Booleans may precede it in the same argument:
-    /// `-dwjson`.
-    fn take_short<'a>(
-        &mut self,
-        letters: &str,
-        rest: &mut impl Iterator<Item = &'a [u8]>,
-    ) -> Result<(), ParseError> {
-        let mut left = letters;
-        while let Some(letter) = left.chars().next() {
-            left = &left[letter.len_utf8()..];
-            let Some(flag) = self.known.iter().copied().find(|flag| flag.short == Some(letter))
-            else {
-                // Omit the value, as it may be secret: `-password=secret` or `-uroot:secret`.
-                let letters = letters.split(['=', ':']).next().unwrap_or_default();
-                let text = || format!("unknown shorthand flag: '{letter}' in -{letters}");
-                return Err(unknown(letter == 'h', text));
-            };
-            let value = match left.strip_prefix('=') {
-                Some(value) => Some(value.as_bytes()),
-                None if flag.kind == Kind::Bool || left.is_empty() => None,
-                None => Some(left.as_bytes()),
-            };
-            let is_last = value.is_some() || flag.kind != Kind::Bool;
-            let missing = || format!("flag needs an argument: '{letter}' in -{letters}");
-            let value =
-                value_of(flag, value, rest).ok_or_else(|| ParseError::Invalid(missing()))?;
-            self.store_argument(flag, value)?;
-            if is_last {
-                break;
-            }
-        }
-        Ok(())
+    fn selected(&self) -> &Command {
+        self.commands().last().unwrap_or(&self.root)
     }
 
-    fn store_argument(&mut self, flag: &'static Flag, value: &[u8]) -> Result<(), ParseError> {
-        self.store(flag, value).map_err(|reason| {
-            let letter = flag.short.map_or(String::new(), |letter| format!("-{letter}, "));
-            let (name, value) = (flag.name, quoted(value));
-            ParseError::Invalid(format!(
-                "invalid argument {value}for \"{letter}--{name}\" flag: {reason}"
-            ))
+    fn flag(&self, word: &OsStr) -> Option<&Arg> {
+        self.commands().flat_map(Command::get_arguments).find(|flag| is_spelled(flag, word))
+    }
+
+    /// Returns the commands from the root to the selected one.
+    fn commands(&self) -> impl Iterator<Item = &Command> {
+        let mut names = self.path.iter();
+        std::iter::successors(Some(&self.root), move |command| {
+            command.find_subcommand(names.next()?)
         })
     }
 
-    fn store(&mut self, flag: &'static Flag, value: &[u8]) -> Result<(), String> {
-        flag.check(value)?;
-        match self.given.get_mut(flag.name) {
-            Some(list) if flag.kind == Kind::List => {
-                list.push(b',');
-                list.extend_from_slice(value);
+    /// Returns the number of arguments after `--`, which clap does not report.
+    ///
+    /// Also rejects `--rev $UNSET --password=secret`, which would use the password as the value of
+    /// `--rev`, and show it in an error.
+    fn scan(&self, words: &[OsString]) -> Result<Option<usize>, ParseError> {
+        let mut words = words.iter();
+        while let Some(word) = words.next() {
+            if word == "--" {
+                return Ok(Some(words.len()));
             }
-            Some(_) | None => drop(self.given.insert(flag.name, value.to_owned())),
+            if self.flag(word).is_some_and(takes_next) {
+                let value = words.next().map(|value| value.to_string_lossy()).unwrap_or_default();
+                if SECRET_FLAGS.contains(&flag_name(&value)) {
+                    return Err(missing_value(&word.to_string_lossy()));
+                }
+            }
         }
-        Ok(())
+        Ok(None)
     }
 
-    fn flag(&self, name: &str) -> &'static Flag {
-        self.known
-            .iter()
-            .copied()
-            .find(|flag| flag.name == name)
-            .unwrap_or_else(|| panic!("--{name} is not declared"))
+    /// Rewords an error as etcdctl's. A mistyped flag may run on into a secret, as in
+    /// `-psecret` or `--user:root:secret`, so only its name is shown.
+    fn translate(&self, error: &clap::Error, words: &[OsString]) -> ParseError {
+        let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+        let argument = context(ContextKind::InvalidArg);
+        let name = flag_name(&argument);
+        let short = self.flag(OsStr::new(name)).and_then(Arg::get_short);
+        ParseError::Invalid(match error.kind() {
+            // `--help` is the only flag that accepts no value.
+            ErrorKind::DisplayHelp | ErrorKind::TooManyValues => return ParseError::Help,
+            ErrorKind::UnknownArgument => match argument.strip_prefix("--") {
+                Some(long) if long.is_empty() || long.starts_with('-') => {
+                    format!("bad flag syntax: {name}")
+                }
+                Some(_) if name != argument => format!("unknown flag: {name}..."),
+                Some(_) => format!("unknown flag: {name}"),
+                None => {
+                    let letter = argument.chars().nth(1).unwrap_or('-');
+                    format!("unknown shorthand flag: '{letter}' in -{letter}")
+                }
+            },
+            ErrorKind::InvalidValue => {
+                let is_long = words.last().is_some_and(|last| last == name);
+                return match short {
+                    Some(letter) if !is_long => missing_value(&format!("-{letter}")),
+                    Some(_) | None => missing_value(name),
+                };
+            }
+            ErrorKind::ValueValidation => {
+                let short = short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
+                let reason = error.source().map(ToString::to_string).unwrap_or_default();
+                if reason == NOT_UTF8 {
+                    // Omit the value, which may be a password.
+                    format!("invalid argument for \"{short}{name}\" flag: {reason}")
+                } else {
+                    let value = go::quote(context(ContextKind::InvalidValue).as_bytes());
+                    format!("invalid argument {value} for \"{short}{name}\" flag: {reason}")
+                }
+            }
+            kind => kind.to_string(),
+        })
     }
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+/// Whether `word` is this flag's `--name` or `-n`.
+pub fn is_spelled(flag: &Arg, word: &OsStr) -> bool {
+    match word.as_bytes() {
+        [b'-', b'-', name @ ..] => flag.get_long().map(str::as_bytes) == Some(name),
+        [b'-', letter] => flag.get_short() == Some(char::from(*letter)),
+        _ => false,
+    }
 }
 
-fn unknown(asks_for_help: bool, text: impl FnOnce() -> String) -> ParseError {
-    if asks_for_help { ParseError::Help } else { ParseError::Invalid(text()) }
+/// Whether a flag takes the next argument as its value.
+pub fn takes_next(flag: &Arg) -> bool {
+    flag.get_action().takes_values() && !flag.is_require_equals_set()
 }
 
-/// Quotes a rejected value, followed by a space. A value that is not UTF-8 is omitted, because it
-/// may be a password.
-pub fn quoted(value: &[u8]) -> String {
-    str::from_utf8(value).map_or(String::new(), |_| go::quote(value) + " ")
+/// Returns the start of `word` that can be the name of a flag, with its dashes.
+fn flag_name(word: &str) -> &str {
+    let end = word.find(|it: char| !it.is_ascii_alphanumeric() && it != '-' && it != '_');
+    &word[..end.unwrap_or(word.len())]
 }
 
-fn value_of<'a: 'b, 'b>(
-    flag: &Flag,
-    attached: Option<&'b [u8]>,
-    rest: &mut impl Iterator<Item = &'a [u8]>,
-) -> Option<&'b [u8]> {
-    attached.or_else(|| if flag.kind == Kind::Bool { Some(b"true") } else { rest.next() })
+fn missing_value(flag: &str) -> ParseError {
+    ParseError::Invalid(match flag.strip_prefix('-') {
+        Some(letter) if letter.len() == 1 => {
+            format!("flag needs an argument: '{letter}' in {flag}")
+        }
+        Some(_) | None => format!("flag needs an argument: {flag}"),
+    })
+}
+
+/// Adapts the commands along `path`, and gives the last one the `shared` flags and positional
+/// arguments.
+fn prepare(command: Command, path: &[String], shared: &[Arg]) -> Command {
+    if let Some((name, rest)) = path.split_first() {
+        return command.mut_args(go_syntax).mut_subcommand(name, |it| prepare(it, rest, shared));
+    }
+    let command = command.args(shared).mut_args(go_syntax);
+    let command = command.subcommand_required(false).arg_required_else_help(false);
+    if command.get_positionals().next().is_some() {
+        return command;
+    }
+    let positional = Arg::new(POSITIONAL).action(ArgAction::Append).hide(true);
+    command.arg(positional.value_parser(value_parser!(OsString)))
+}
+
+/// Adapts a flag to the syntax of Go's parser.
+fn go_syntax(flag: Arg) -> Arg {
+    if flag.is_positional() {
+        return flag;
+    }
+    let has_no_default = flag.get_default_values().iter().all(|it| it.is_empty() || it == "false");
+    let flag = flag.hide_default_value(has_no_default);
+    let kind = flag.get_value_parser().type_id();
+    if kind == TypeId::of::<bool>() {
+        let flag = if has_no_default { flag.default_value("false") } else { flag };
+        let flag = flag.action(ArgAction::Set).num_args(0..=1).require_equals(true);
+        return flag.default_missing_value("true").value_name("BOOL").value_parser(go::parse_bool);
+    }
+    let flag = flag.allow_hyphen_values(true);
+    if kind == TypeId::of::<i64>() {
+        flag.value_parser(go::parse_int)
+    } else if kind == TypeId::of::<u64>() {
+        flag.value_parser(|text: &str| go::parse_unsigned(text).map(i64::cast_unsigned))
+    } else if kind == TypeId::of::<String>() {
+        // This replaces any list of possible values, which is only for completion: the command
+        // rejects other values itself, with etcdctl's message and exit code.
+        let text = |value: OsString| value.into_string().map_err(|_| NOT_UTF8);
+        flag.value_parser(OsStringValueParser::new().try_map(text))
+    } else {
+        flag
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    static FLAGS: [Flag; 5] = [
-        Flag::switch("prefix", ""),
-        Flag::new("rev", Kind::Int, "0", ""),
-        Flag::new("endpoints", Kind::List, "a", ""),
-        Flag::new("write-out", Kind::Text, "simple", "").short('w'),
-        Flag::switch("debug", "").short('d'),
-    ];
-
-    fn parse(args: &[&str]) -> Result<(Flags, Vec<String>), ParseError> {
-        let args: Vec<OsString> = args.iter().map(OsString::from).collect();
-        let mut flags = Flags::new(FLAGS.iter().collect());
-        let positional = flags.parse(&args)?;
-        Ok((flags, positional.iter().map(|other| text(other)).collect()))
+    #[derive(Args)]
+    struct Sample {
+        #[arg(long)]
+        prefix: bool,
+        #[arg(long, default_value_t)]
+        rev: i64,
+        #[arg(long, default_value = "a")]
+        endpoints: Vec<String>,
+        #[arg(short, long, default_value = "simple")]
+        write_out: String,
+        #[arg(short, long)]
+        debug: bool,
+        #[arg(long, default_value = "true")]
+        insecure: bool,
+        #[arg(long, default_value = "")]
+        key: OsString,
     }
 
-    fn parse_error(args: &[&str]) -> String {
-        match parse(args) {
-            Err(ParseError::Invalid(text)) => text,
-            Err(ParseError::Help) => "help".to_owned(),
-            Ok(_) => "taken".to_owned(),
-        }
+    fn sample(line: &str) -> Result<Parsed<Sample>, ParseError> {
+        parse(&line.split(' ').collect::<Vec<_>>())
     }
 
     #[test]
     fn flags_may_stand_anywhere_and_two_dashes_end_them() {
-        let (flags, positional) =
-            parse(&["k", "--rev", "0x10", "--prefix", "-dwjson", "-", "--", "--rev"]).unwrap();
-        assert_eq!(positional, ["k", "-", "--rev"]);
-        assert_eq!(flags.before_dashes(), Some(2));
-        assert_eq!((flags.int("rev"), flags.bool("prefix"), flags.bool("debug")), (16, true, true));
-        assert_eq!(flags.text("write-out"), "json");
-        assert!(!flags.is_given("endpoints") && flags.list("endpoints") == ["a"]);
+        let Parsed { flags, args, before_dashes, .. } =
+            sample("k --rev 0x10 --prefix -dwjson - --key -- -- --rev").unwrap();
+        assert_eq!(args, [&b"k"[..], b"-", b"--rev"]);
+        assert_eq!(before_dashes, Some(2));
+        assert_eq!((flags.rev, flags.prefix, flags.debug, flags.insecure), (16, true, true, true));
+        assert_eq!((flags.write_out.as_str(), flags.key), ("json", "--".into()));
+        assert_eq!(flags.endpoints, ["a"]);
+    }
+
+    #[test]
+    fn the_last_value_takes_precedence_and_may_start_with_a_dash() {
+        let flags = sample("--rev 1 --rev -010 -w a -w --prefix --insecure=f").unwrap().flags;
+        assert_eq!((flags.rev, flags.write_out.as_str()), (-8, "--prefix"));
+        assert_eq!((flags.prefix, flags.insecure), (false, false));
     }
 
     #[test]
     fn list_flags_accumulate_and_boolean_values_need_an_equals_sign() {
-        let (flags, positional) =
-            parse(&["--endpoints", "b,c", "--endpoints=d", "--prefix=false", "true"]).unwrap();
-        assert_eq!(flags.list("endpoints"), ["b", "c", "d"]);
-        assert_eq!((flags.bool("prefix"), positional), (false, vec!["true".to_owned()]));
+        let parsed = sample("--endpoints b,c --endpoints=d --prefix=false true -d false").unwrap();
+        assert_eq!(list(&parsed.flags.endpoints), ["b", "c", "d"]);
+        assert_eq!((parsed.flags.prefix, parsed.flags.debug), (false, true));
+        assert_eq!(parsed.args, [&b"true"[..], b"false"]);
     }
 
     #[test]
     fn errors_match_etcdctl() {
-        let invalid = "strconv.ParseBool: parsing \"x\": invalid syntax";
-        let table = [
-            (vec!["--zz"], "unknown flag: --zz".to_owned()),
-            (vec!["-dz"], "unknown shorthand flag: 'z' in -dz".to_owned()),
-            (vec!["--rev"], "flag needs an argument: --rev".to_owned()),
-            (vec!["-w"], "flag needs an argument: 'w' in -w".to_owned()),
-            (vec!["--=1"], "bad flag syntax: --=1".to_owned()),
-            (vec!["-d=x"], format!("invalid argument \"x\" for \"-d, --debug\" flag: {invalid}")),
-            (vec!["--rev", "1", "-h"], "help".to_owned()),
-        ];
-        for (args, expected) in table {
-            assert_eq!(parse_error(&args), expected);
+        let invalid = "invalid argument \"x\" for \"-d, --debug\" flag: \
+                       strconv.ParseBool: parsing \"x\": invalid syntax";
+        for (line, expected) in [
+            ("--zz", "unknown flag: --zz"),
+            ("-dz", "unknown shorthand flag: 'z' in -z"),
+            ("-5", "unknown shorthand flag: '5' in -5"),
+            ("--rev", "flag needs an argument: --rev"),
+            ("-w", "flag needs an argument: 'w' in -w"),
+            ("--write-out", "flag needs an argument: --write-out"),
+            ("-d=x", invalid),
+        ] {
+            assert_eq!(sample(line).err(), Some(ParseError::Invalid(expected.to_owned())));
+        }
+        for line in ["--rev 1 -h", "--help=true"] {
+            assert_eq!(sample(line).err(), Some(ParseError::Help));
         }
     }
 
     #[test]
-    fn only_bytes_flags_accept_invalid_utf8() {
-        use std::os::unix::ffi::OsStringExt;
-        static KEY: Flag = Flag::new("key", Kind::Bytes, "", "");
-        let mut flags = Flags::new(FLAGS.iter().chain([&KEY]).collect());
-        let mut parse = |arg: &[u8]| flags.parse(&[OsString::from_vec(arg.to_vec())]);
+    fn errors_omit_what_may_be_secret() {
+        for (line, expected) in [
+            ("--=secret", "bad flag syntax: --"),
+            ("-----BEGIN\nsecret", "bad flag syntax: -----BEGIN"),
+            ("--pasword=secret", "unknown flag: --pasword"),
+            ("--user:root:secret", "unknown flag: --user..."),
+            ("-psecret", "unknown shorthand flag: 'p' in -p"),
+            ("--rev --password=secret", "flag needs an argument: --rev"),
+            ("-w --user root:secret", "flag needs an argument: 'w' in -w"),
+        ] {
+            assert_eq!(sample(line).err(), Some(ParseError::Invalid(expected.to_owned())));
+        }
+    }
+
+    #[test]
+    fn only_keys_and_positional_arguments_accept_invalid_utf8() {
         let message = "invalid argument for \"-w, --write-out\" flag: not valid UTF-8";
-        assert_eq!(parse(b"--write-out=p\xe4ss"), Err(ParseError::Invalid(message.to_owned())));
-        assert_eq!(parse(b"--key=\xff="), Ok(Vec::new()));
-        assert_eq!(flags.bytes("key"), b"\xff=");
+        let error = parse::<Sample>(&[b"--write-out=p\xe4ss"]).err();
+        assert_eq!(error, Some(ParseError::Invalid(message.to_owned())));
+        let parsed = parse::<Sample>(&[&b"--key=\xff="[..], b"\xfe"]).unwrap();
+        assert_eq!(parsed.flags.key.as_bytes(), b"\xff=");
+        assert_eq!(parsed.args, [b"\xfe"]);
     }
 
     #[test]
     fn a_list_may_have_blanks_and_quotes() {
-        let (flags, _) = parse(&["--endpoints", "a, \"b\",c\r"]).unwrap();
-        assert_eq!(flags.list("endpoints"), ["a", "b", "c"]);
+        assert_eq!(list(&["a, \"b\",c\r".to_owned()]), ["a", "b", "c"]);
     }
 }

@@ -16,6 +16,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use clap::Args;
 use quorate_client::client::{self, Client, Connected};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::status::refusal;
@@ -26,13 +27,17 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::flags::{Flag, Flags};
 use super::lease;
 use super::print::Printer;
 use super::settings::Settings;
 
 /// The flags of `lease keep-alive`.
-pub static FLAGS: [Flag; 1] = [Flag::switch("once", "renew the lease once and exit")];
+#[derive(Args)]
+pub struct Flags {
+    /// Renew the lease once and exit
+    #[arg(long)]
+    once: bool,
+}
 
 /// `lease keep-alive <id>`
 pub async fn keep_alive(
@@ -44,7 +49,7 @@ pub async fn keep_alive(
     let id = lease::id(args, "lease keep-alive command needs lease ID as argument")?;
     let client = Client::with_given_timeout(settings)?;
     client.log_in().await?;
-    if flags.bool("once") {
+    if flags.once {
         return renew_once(Renewer::new(&client, id), printer).await;
     }
     renew_until_lost(&client, id, None, |response| printer.lease_keep_alive(response)).await?;

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::status::error_text;
@@ -14,7 +15,6 @@ use quorate_core::api::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse,
 };
 
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
 use crate::output::Format;
@@ -27,48 +27,102 @@ pub const ZERO: &[u8] = &[0];
 const DELETE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The flags of `put`.
-pub static PUT: [Flag; 4] = [
-    Flag::switch("ignore-lease", "keep the key's current lease"),
-    Flag::switch("ignore-value", "keep the key's current value"),
-    Flag::new("lease", Kind::Text, "0", "ID of the lease to attach the key to, in hexadecimal"),
-    Flag::switch("prev-kv", "return the previous key-value pair"),
-];
+#[derive(Args)]
+pub struct Put {
+    /// Keep the key's current lease
+    #[arg(long)]
+    ignore_lease: bool,
+    /// Keep the key's current value
+    #[arg(long)]
+    ignore_value: bool,
+    /// ID of the lease to attach the key to, in hexadecimal
+    #[arg(long, default_value = "0")]
+    lease: String,
+    /// Return the previous key-value pair
+    #[arg(long)]
+    prev_kv: bool,
+}
 
 /// The flags of `get`.
-pub static GET: [Flag; 15] = [
-    Flag::new(
-        "consistency",
-        Kind::Text,
-        "l",
-        "read consistency: linearizable (l) or serializable (s)",
-    ),
-    Flag::switch("count-only", "return only the number of keys"),
-    Flag::switch("from-key", "match all keys greater than or equal to the given key"),
-    Flag::switch("keys-only", "return keys without their values"),
-    Flag::new("limit", Kind::Int, "0", "maximum number of keys to return"),
-    Flag::new("max-create-rev", Kind::Int, "0", "maximum create revision of returned keys"),
-    Flag::new("max-mod-rev", Kind::Int, "0", "maximum mod revision of returned keys"),
-    Flag::new("min-create-rev", Kind::Int, "0", "minimum create revision of returned keys"),
-    Flag::new("min-mod-rev", Kind::Int, "0", "minimum mod revision of returned keys"),
-    Flag::new("order", Kind::Text, "", "sort order: ASCEND or DESCEND"),
-    Flag::switch("prefix", "match all keys with the given prefix"),
-    Flag::switch("print-value-only", "print values without their keys"),
-    Flag::new("rev", Kind::Int, "0", "revision to read at; 0 means the latest"),
-    Flag::new("sort-by", Kind::Text, "", "sort field: CREATE, KEY, MODIFY, VALUE or VERSION"),
-    Flag::switch("stream", "stream the result in chunks (requires Quorate or etcd 3.7)"),
-];
+#[derive(Args)]
+pub struct Get {
+    #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
+    consistency: Consistency,
+    /// Return only the number of keys
+    #[arg(long)]
+    count_only: bool,
+    /// Return keys without their values
+    #[arg(long)]
+    keys_only: bool,
+    /// Maximum number of keys to return
+    #[arg(long, default_value_t)]
+    limit: i64,
+    /// Maximum create revision of returned keys
+    #[arg(long, default_value_t)]
+    max_create_rev: i64,
+    /// Maximum mod revision of returned keys
+    #[arg(long, default_value_t)]
+    max_mod_rev: i64,
+    /// Minimum create revision of returned keys
+    #[arg(long, default_value_t)]
+    min_create_rev: i64,
+    /// Minimum mod revision of returned keys
+    #[arg(long, default_value_t)]
+    min_mod_rev: i64,
+    /// Sort order: ASCEND or DESCEND
+    #[arg(long, value_parser = ["ASCEND", "DESCEND"])]
+    order: Option<String>,
+    /// Print values without their keys
+    #[arg(long)]
+    print_value_only: bool,
+    /// Revision to read at; 0 means the latest
+    #[arg(long, default_value_t)]
+    rev: i64,
+    /// Sort field: CREATE, KEY, MODIFY, VALUE or VERSION
+    #[arg(long, value_parser = ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"])]
+    sort_by: Option<String>,
+    /// Stream the result in chunks (requires Quorate or etcd 3.7)
+    #[arg(long)]
+    stream: bool,
+}
 
 /// The flags of `del`.
-pub static DEL: [Flag; 4] = [
-    Flag::switch("from-key", "match all keys greater than or equal to the given key"),
-    Flag::switch("prefix", "match all keys with the given prefix"),
-    Flag::switch("prev-kv", "return the deleted key-value pairs"),
-    Flag::switch("range", "confirm that the second argument is a range end, skipping the delay"),
-];
+#[derive(Args)]
+pub struct Del {
+    #[command(flatten)]
+    keys: Keys,
+    /// Return the deleted key-value pairs
+    #[arg(long)]
+    prev_kv: bool,
+    /// Confirm that the second argument is a range end, skipping the delay
+    #[arg(long)]
+    range: bool,
+}
+
+/// The flags that extend a key to a range.
+#[derive(Args)]
+pub struct Keys {
+    /// Match all keys greater than or equal to the given key
+    #[arg(long)]
+    pub from_key: bool,
+    /// Match all keys with the given prefix
+    #[arg(long)]
+    pub prefix: bool,
+}
+
+/// The flag that selects the consistency of a read.
+#[derive(Args)]
+pub struct Consistency {
+    /// Read consistency: linearizable (l) or serializable (s)
+    #[arg(long, default_value = "l", value_parser = ["l", "s"])]
+    consistency: String,
+}
 
 /// `put <key> [<value>]`
 pub async fn put(
-    flags: &Flags,
+    flags: &Put,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -91,13 +145,13 @@ pub async fn put(
 
 /// `get <key> [<range_end>]`
 pub async fn get(
-    flags: &Flags,
+    flags: &Get,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let request = get_request(flags, args)?;
-    if flags.bool("stream") {
+    if flags.stream {
         return get_streamed(flags, &request, settings, printer).await;
     }
     let response = range(&Client::new(settings)?, request).await?;
@@ -108,7 +162,7 @@ pub async fn get(
 /// Runs `get --stream`. The simple format prints each chunk as it arrives, and the others need the
 /// complete response. The timeout applies per chunk.
 async fn get_streamed(
-    flags: &Flags,
+    flags: &Get,
     request: &RangeRequest,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -139,11 +193,11 @@ async fn get_streamed(
 }
 
 /// Returns `--print-value-only`, and rejects flags that the output format does not support.
-fn prints_values_only(flags: &Flags, settings: &Settings) -> Result<bool, Failure> {
-    if flags.bool("count-only") && settings.format != Format::Fields {
+fn prints_values_only(flags: &Get, settings: &Settings) -> Result<bool, Failure> {
+    if flags.count_only && settings.format != Format::Fields {
         return Err(invalid_argument("--count-only is only for `--write-out=fields`"));
     }
-    let value_only = flags.bool("print-value-only");
+    let value_only = flags.print_value_only;
     if value_only && settings.format != Format::Simple {
         return Err(invalid_argument("print-value-only is only for `--write-out=simple`"));
     }
@@ -152,14 +206,14 @@ fn prints_values_only(flags: &Flags, settings: &Settings) -> Result<bool, Failur
 
 /// `del <key> [<range_end>]`
 pub async fn del(
-    flags: &Flags,
+    flags: &Del,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let request = del_request(flags, args)?;
     if let [first, end] = args
-        && !flags.bool("range")
+        && !flags.range
     {
         to_stderr!(
             "Warning: Keys between {} and {} will be deleted. Please interrupt the command within \
@@ -197,13 +251,13 @@ pub async fn range(client: &Client, request: RangeRequest) -> Result<RangeRespon
 }
 
 pub fn put_request(
-    flags: &Flags,
+    flags: &Put,
     args: &[Vec<u8>],
     stdin: impl FnOnce() -> Option<Vec<u8>>,
 ) -> Result<PutRequest, Failure> {
     let missing =
         || invalid_argument("put command needs 1 argument and input from stdin or 2 arguments");
-    let ignore_value = flags.bool("ignore-value");
+    let ignore_value = flags.ignore_value;
     let (key, value) = match args {
         [] => return Err(missing()),
         [_, _, ..] if ignore_value => {
@@ -215,60 +269,60 @@ pub fn put_request(
         [key] => (key, stdin().filter(|value| !value.is_empty()).ok_or_else(missing)?),
         [key, value, ..] => (key, value.clone()),
     };
-    let lease = go::parse_hex(flags.text("lease")).map_err(|error| {
+    let lease = go::parse_hex(&flags.lease).map_err(|error| {
         invalid_argument(&format!("bad lease ID ({error}), expecting ID in Hex"))
     })?;
     Ok(PutRequest {
         key: Bytes::copy_from_slice(key),
         value: value.into(),
         lease,
-        prev_kv: flags.bool("prev-kv"),
+        prev_kv: flags.prev_kv,
         ignore_value,
-        ignore_lease: flags.bool("ignore-lease"),
+        ignore_lease: flags.ignore_lease,
     })
 }
 
-pub fn get_request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, Failure> {
+pub fn get_request(flags: &Get, args: &[Vec<u8>]) -> Result<RangeRequest, Failure> {
     if args.is_empty() {
         let text = "get command needs one argument as key and an optional argument as range_end";
         return Err(invalid_argument(text));
     }
-    check_range_flags(flags)?;
-    if flags.bool("keys-only") && flags.bool("count-only") {
+    check_range_flags(&flags.keys)?;
+    if flags.keys_only && flags.count_only {
         let text = "`--keys-only` and `--count-only` cannot be set at the same time, choose one";
         return Err(invalid_argument(text));
     }
-    let serializable = is_serializable(flags)?;
-    let (key, range_end) = key_range(flags, args)?;
+    let serializable = is_serializable(&flags.consistency)?;
+    let (key, range_end) = key_range(&flags.keys, args)?;
     Ok(RangeRequest {
         key,
         range_end,
-        limit: flags.int("limit"),
-        revision: flags.int("rev").max(0),
-        sort_order: sort_order(flags.text("order"))?.into(),
-        sort_target: sort_target(flags.text("sort-by"))?.into(),
+        limit: flags.limit,
+        revision: flags.rev.max(0),
+        sort_order: sort_order(flags.order.as_deref().unwrap_or_default())?.into(),
+        sort_target: sort_target(flags.sort_by.as_deref().unwrap_or_default())?.into(),
         serializable,
-        keys_only: flags.bool("keys-only"),
-        count_only: flags.bool("count-only"),
-        min_mod_revision: flags.int("min-mod-rev"),
-        max_mod_revision: flags.int("max-mod-rev"),
-        min_create_revision: flags.int("min-create-rev"),
-        max_create_revision: flags.int("max-create-rev"),
+        keys_only: flags.keys_only,
+        count_only: flags.count_only,
+        min_mod_revision: flags.min_mod_rev,
+        max_mod_revision: flags.max_mod_rev,
+        min_create_revision: flags.min_create_rev,
+        max_create_revision: flags.max_create_rev,
     })
 }
 
-pub fn del_request(flags: &Flags, args: &[Vec<u8>]) -> Result<DeleteRangeRequest, Failure> {
+pub fn del_request(flags: &Del, args: &[Vec<u8>]) -> Result<DeleteRangeRequest, Failure> {
     if !(1..=2).contains(&args.len()) {
         let text = "del command needs one argument as key and an optional argument as range_end";
         return Err(invalid_argument(text));
     }
-    check_range_flags(flags)?;
-    let (key, range_end) = key_range(flags, args)?;
-    Ok(DeleteRangeRequest { key, range_end, prev_kv: flags.bool("prev-kv") })
+    check_range_flags(&flags.keys)?;
+    let (key, range_end) = key_range(&flags.keys, args)?;
+    Ok(DeleteRangeRequest { key, range_end, prev_kv: flags.prev_kv })
 }
 
-fn check_range_flags(flags: &Flags) -> Result<(), Failure> {
-    if flags.bool("prefix") && flags.bool("from-key") {
+fn check_range_flags(flags: &Keys) -> Result<(), Failure> {
+    if flags.prefix && flags.from_key {
         let text = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
         return Err(invalid_argument(text));
     }
@@ -276,8 +330,8 @@ fn check_range_flags(flags: &Flags) -> Result<(), Failure> {
 }
 
 /// Reads `--consistency`.
-pub fn is_serializable(flags: &Flags) -> Result<bool, Failure> {
-    match flags.text("consistency") {
+pub fn is_serializable(flags: &Consistency) -> Result<bool, Failure> {
+    match flags.consistency.as_str() {
         "l" => Ok(false),
         "s" => Ok(true),
         other => {
@@ -289,8 +343,8 @@ pub fn is_serializable(flags: &Flags) -> Result<bool, Failure> {
 
 /// Returns the key and range end for a request. The server rejects an empty key, so the range of
 /// all keys starts at the zero byte.
-fn key_range(flags: &Flags, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure> {
-    let open = flags.bool("prefix") || flags.bool("from-key");
+fn key_range(flags: &Keys, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure> {
+    let open = flags.prefix || flags.from_key;
     let (key, end) = match args {
         [_, _, ..] if open => {
             let text = "too many arguments, only accept one argument when `--prefix` or \
@@ -298,7 +352,7 @@ fn key_range(flags: &Flags, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure>
             return Err(invalid_argument(text));
         }
         [key, end, ..] => (key.as_slice(), end.clone()),
-        [key] if flags.bool("prefix") => return Ok(prefix(key)),
+        [key] if flags.prefix => return Ok(prefix(key)),
         [key] if open && key.is_empty() => (ZERO, ZERO.to_vec()),
         [key] if open => (key.as_slice(), ZERO.to_vec()),
         [key] => (key.as_slice(), Vec::new()),
@@ -352,17 +406,11 @@ fn invalid_argument(text: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn parse(known: &'static [Flag], args: &[&str]) -> (Flags, Vec<Vec<u8>>) {
-        let mut flags = Flags::new(known.iter().collect());
-        let args: Vec<_> = args.iter().map(std::ffi::OsString::from).collect();
-        let positional = flags.parse(&args).expect("known flags");
-        (flags, positional)
-    }
+    use crate::ctl::flags::{Parsed, parse};
 
     fn range(args: &[&str]) -> Result<(Vec<u8>, Vec<u8>), Failure> {
-        let (flags, positional) = parse(&GET, args);
-        get_request(&flags, &positional).map(|it| (it.key.to_vec(), it.range_end.to_vec()))
+        let Parsed { flags, args, .. } = parse(args).unwrap();
+        get_request(&flags, &args).map(|it| (it.key.to_vec(), it.range_end.to_vec()))
     }
 
     #[test]
@@ -402,8 +450,8 @@ mod tests {
     #[test]
     fn the_value_of_a_put_may_come_from_stdin() {
         let request = |args: &[&str], stdin: Option<&str>| {
-            let (flags, positional) = parse(&PUT, args);
-            put_request(&flags, &positional, || stdin.map(Into::into))
+            let Parsed { flags, args, .. } = parse(args).unwrap();
+            put_request(&flags, &args, || stdin.map(Into::into))
         };
         assert_eq!(request(&["k"], Some("v\n")).unwrap().value, "v\n");
         assert_eq!(request(&["k", "v", "ignored"], None).unwrap().value, "v");

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
@@ -10,13 +11,16 @@ use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 
-use super::flags::{Flag, Flags};
 use super::print::Printer;
 use super::settings::Settings;
 
 /// The flags of `lease timetolive`.
-pub static TIME_TO_LIVE: [Flag; 1] =
-    [Flag::switch("keys", "also list the keys attached to the lease")];
+#[derive(Args)]
+pub struct TimeToLive {
+    /// Also list the keys attached to the lease
+    #[arg(long)]
+    keys: bool,
+}
 
 /// `lease grant <ttl>`
 pub async fn grant(
@@ -62,13 +66,13 @@ pub async fn revoke(
 
 /// `lease timetolive <id>`
 pub async fn time_to_live(
-    flags: &Flags,
+    flags: &TimeToLive,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let id = id(args, "lease timetolive command needs lease ID as argument")?;
-    let request = LeaseTimeToLiveRequest { id, keys: flags.bool("keys") };
+    let request = LeaseTimeToLiveRequest { id, keys: flags.keys };
     let response = Client::with_given_timeout(settings)?
         .call(RetryPolicy::Harmless, |channel| async move {
             LeaseClient::new(channel)

@@ -15,6 +15,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::pin::pin;
 use std::process::{Command, Stdio};
 
+use clap::Args;
 use quorate_client::client::Client;
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::log::log;
@@ -22,14 +23,17 @@ use quorate_common::runtime::wait_for_signal;
 use quorate_core::api::etcdserverpb::RangeResponse;
 
 use super::contender::{CANCELED, Contender};
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::program::{self, Failed};
 use super::settings::Settings;
 
 /// The flags of `lock`.
-pub static FLAGS: [Flag; 1] =
-    [Flag::new("ttl", Kind::Int, "10", "seconds until the lock expires if its holder fails")];
+#[derive(Args)]
+pub struct Flags {
+    /// Seconds until the lock expires if its holder fails
+    #[arg(long, default_value_t = 10)]
+    ttl: i64,
+}
 
 /// The error for an expired lease.
 const EXPIRED: &str = "session expired";
@@ -49,14 +53,13 @@ pub async fn lock(
         return Err(Failure::new(Exit::Arguments, text));
     };
     let client = Client::with_given_timeout(settings)?;
-    let contender = Contender::new(&client, name, ttl(flags)).await?;
+    let contender = Contender::new(&client, name, positive(flags.ttl)).await?;
     let held = hold(&contender, program, printer).await;
     let left = contender.leave().await;
     held.and(left)
 }
 
-fn ttl(flags: &Flags) -> i64 {
-    let ttl = flags.int("ttl");
+fn positive(ttl: i64) -> i64 {
     if ttl > 0 {
         return ttl;
     }

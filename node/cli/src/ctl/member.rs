@@ -6,6 +6,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::cluster_client::ClusterClient;
@@ -16,40 +17,42 @@ use quorate_core::api::etcdserverpb::{
     MemberRemoveRequest, MemberUpdateRequest, MoveLeaderRequest,
 };
 
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
 use super::user::text;
-use super::{endpoint, hint, kv};
+use super::{endpoint, flags, hint, kv};
 
 /// How long to wait for a quorum to confirm the member list.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The flags of `member list`.
-pub static LIST: [Flag; 1] = [Flag::new(
-    "consistency",
-    Kind::Text,
-    "l",
-    "read consistency: linearizable (l) or serializable (s)",
-)];
-
 /// The flags of `member add`.
-pub static ADD: [Flag; 2] = [
-    Flag::new("peer-urls", Kind::List, "", "comma separated peer URLs for the new member"),
-    Flag::switch("learner", "indicates if the new member is raft learner"),
-];
+#[derive(Args)]
+pub struct Add {
+    /// Comma-separated peer URLs of the new member
+    #[arg(long)]
+    peer_urls: Vec<String>,
+    /// Add the member as a learner, which does not vote
+    #[arg(long)]
+    learner: bool,
+}
+
 /// The flags of `member update`.
-pub static UPDATE: [Flag; 1] =
-    [Flag::new("peer-urls", Kind::List, "", "comma separated peer URLs for the updated member")];
+#[derive(Args)]
+pub struct Update {
+    /// Comma-separated new peer URLs of the member
+    #[arg(long)]
+    peer_urls: Vec<String>,
+}
 
 /// `member add <name>`
 pub async fn add(
-    flags: &Flags,
+    flags: &Add,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let (name, peer_ur_ls) = name_and_peer_urls(flags, args, "member name not provided")?;
+    let (name, peer_ur_ls) =
+        name_and_peer_urls(&flags.peer_urls, args, "member name not provided")?;
     // The server's error would not name the invalid URL.
     let is_url = |url: &&String| {
         ["http://", "https://", "unix:", "unixs:"].iter().any(|scheme| url.starts_with(scheme))
@@ -58,14 +61,14 @@ pub async fn add(
         let text = format!("URL scheme must be http, https, unix, or unixs: {url}");
         return Err(Failure::new(Exit::Error, text));
     }
-    let is_learner = flags.bool("learner");
+    let is_learner = flags.learner;
     let response = Client::new(settings)?
         .call(RetryPolicy::Never, |channel| {
             let request = MemberAddRequest { peer_ur_ls: peer_ur_ls.clone(), is_learner };
             async move { ClusterClient::new(channel).member_add(request).await }
         })
         .await?;
-    let is_v2_syntax = flags.list("peer-urls").is_empty();
+    let is_v2_syntax = flags::list(&flags.peer_urls).is_empty();
     printer.member_add(&name, is_v2_syntax, &response)
 }
 
@@ -87,12 +90,12 @@ pub async fn remove(
 
 /// `member update <memberID>`
 pub async fn update(
-    flags: &Flags,
+    flags: &Update,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let (id, peer_ur_ls) = name_and_peer_urls(flags, args, "member ID is not provided")?;
+    let (id, peer_ur_ls) = name_and_peer_urls(&flags.peer_urls, args, "member ID is not provided")?;
     let id = member_id(&id, settings).await?;
     let response = Client::new(settings)?
         .call(RetryPolicy::Never, |channel| {
@@ -121,12 +124,12 @@ pub async fn promote(
 
 /// Returns the name or ID, and the peer URLs from `--peer-urls` or the second argument.
 fn name_and_peer_urls(
-    flags: &Flags,
+    peer_urls: &[String],
     args: &[Vec<u8>],
     missing: &str,
 ) -> Result<(String, Vec<String>), Failure> {
     let Some((first, others)) = args.split_first() else { return Err(invalid_argument(missing)) };
-    let mut urls = flags.list("peer-urls");
+    let mut urls = flags::list(peer_urls);
     if let Some(more) = others.first().filter(|_| !urls.is_empty() || others.len() > 1) {
         return Err(invalid_argument(&format!(
             "too many arguments, did you mean --peer-urls={}",
@@ -186,7 +189,7 @@ fn invalid_argument(text: &str) -> Failure {
 
 /// `member list`
 pub async fn list(
-    flags: &Flags,
+    flags: &kv::Consistency,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {

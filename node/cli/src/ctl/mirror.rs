@@ -17,13 +17,18 @@
 //! `--prefix`.
 
 use std::cell::Cell;
+use std::ffi::OsString;
 use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use clap::{Args, ValueHint};
 use quorate_client::client::{self, Client, UserChannel};
+use quorate_client::credentials::Login;
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::log::log;
+use quorate_client::settings::Settings as ClientSettings;
 use quorate_client::status::refusal;
 use quorate_client::watchers::Watchers;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -34,31 +39,48 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::mvccpb::event::EventType;
 use quorate_core::api::mvccpb::{Event, KeyValue};
 
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
-use super::settings::Settings;
+use super::settings::{Settings, Transport};
 use super::user::string_args;
 use super::{kv, watch};
 
 /// The flags of `make-mirror`.
-pub static FLAGS: [Flag; 11] = [
-    Flag::new("dest-cacert", Kind::Text, "", "CA bundle for verifying the destination cluster"),
-    Flag::new("dest-cert", Kind::Text, "", "TLS client certificate for the destination cluster"),
-    Flag::new(
-        "dest-insecure-transport",
-        Kind::Bool,
-        "true",
-        "connect to the destination without TLS",
-    ),
-    Flag::new("dest-key", Kind::Text, "", "private key for --dest-cert"),
-    Flag::new("dest-password", Kind::Text, "", "password for --dest-user"),
-    Flag::new("dest-prefix", Kind::Bytes, "", "prefix that replaces --prefix at the destination"),
-    Flag::new("dest-user", Kind::Text, "", "name[:password] for authentication at the destination"),
-    Flag::new("max-txn-ops", Kind::Unsigned, "128", "maximum operations per transaction"),
-    Flag::switch("no-dest-prefix", "strip --prefix from keys at the destination"),
-    Flag::new("prefix", Kind::Bytes, "", "mirror only keys with this prefix"),
-    Flag::new("rev", Kind::Int, "0", "skip the initial copy and mirror from this revision"),
-];
+#[derive(Args)]
+pub struct Flags {
+    /// CA bundle for verifying the destination cluster
+    #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
+    dest_cacert: String,
+    /// TLS client certificate for the destination cluster
+    #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
+    dest_cert: String,
+    /// Connect to the destination without TLS
+    #[arg(long, default_value = "true")]
+    dest_insecure_transport: bool,
+    /// Private key for --dest-cert
+    #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
+    dest_key: String,
+    /// Password for --dest-user
+    #[arg(long, default_value_t)]
+    dest_password: String,
+    /// Prefix that replaces --prefix at the destination
+    #[arg(long, default_value = "")]
+    dest_prefix: OsString,
+    /// NAME or NAME:PASSWORD for authentication at the destination
+    #[arg(long, default_value_t)]
+    dest_user: String,
+    /// Maximum operations per transaction
+    #[arg(long, default_value_t = 128)]
+    max_txn_ops: u64,
+    /// Strip --prefix from keys at the destination
+    #[arg(long)]
+    no_dest_prefix: bool,
+    /// Mirror only keys with this prefix
+    #[arg(long, default_value = "")]
+    prefix: OsString,
+    /// Skip the initial copy and mirror from this revision
+    #[arg(long, default_value_t)]
+    rev: i64,
+}
 
 /// How often the count of copied keys is shown.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -77,8 +99,8 @@ pub async fn make_mirror(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let [endpoint] = string_args(args, "make-mirror takes one destination argument")?;
-    let prefix = flags.bytes("prefix");
-    let dest_prefix = match (flags.bool("no-dest-prefix"), flags.bytes("dest-prefix")) {
+    let prefix = flags.prefix.as_bytes();
+    let dest_prefix = match (flags.no_dest_prefix, flags.dest_prefix.as_bytes()) {
         (true, []) => &[],
         (true, _) => {
             let text = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, \
@@ -89,11 +111,11 @@ pub async fn make_mirror(
         (false, other) => other,
     };
     // If both passwords are missing, prompt for the destination's first.
-    let destination = settings.of_destination(flags, endpoint)?;
+    let destination = destination_settings(flags, endpoint, settings)?;
     let destination = Client::with_given_timeout(&destination)?;
     let source = Client::with_given_timeout(settings)?;
     let copied = Cell::new(0);
-    let max_txn_ops = match usize::try_from(flags.int("max-txn-ops")) {
+    let max_txn_ops = match usize::try_from(flags.max_txn_ops) {
         Ok(0) | Err(_) => usize::MAX,
         Ok(max) => max,
     };
@@ -106,9 +128,32 @@ pub async fn make_mirror(
         copied: &copied,
     };
     tokio::select! {
-        result = mirror.run(flags.int("rev")) => result,
+        result = mirror.run(flags.rev) => result,
         result = report_progress(&copied, printer) => result,
     }
+}
+
+/// Returns how to connect to the destination. The timeouts are those of the source.
+fn destination_settings(
+    flags: &Flags,
+    endpoint: String,
+    source: &Settings,
+) -> Result<ClientSettings, Failure> {
+    let transport = Transport {
+        flag_prefix: "dest-",
+        cacert: &flags.dest_cacert,
+        cert: &flags.dest_cert,
+        key: &flags.dest_key,
+        is_insecure: flags.dest_insecure_transport,
+    };
+    let login = Login::new(&flags.dest_user, &flags.dest_password);
+    Ok(ClientSettings {
+        endpoints: vec![endpoint],
+        tls: transport.tls()?,
+        is_secure: transport.is_secure(),
+        login: login.map(|login| login.with_prompt("Destination Password: ")),
+        ..source.client.clone()
+    })
 }
 
 async fn report_progress(

@@ -1,7 +1,10 @@
 //! `usage`: the prefixes and keys that use the storage quota.
 
+use std::ffi::OsString;
 use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::quoratepb::UsageRequest;
@@ -10,17 +13,25 @@ use quorate_common::grpc::stubs::quoratepb::usage_request::Order;
 use quorate_core::store::UsageQuery;
 use tonic::Code;
 
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
 
 /// The flags of `usage`.
-pub static FLAGS: [Flag; 4] = [
-    Flag::new("depth", Kind::Int, "2", "group keys by this many segments after the prefix"),
-    Flag::new("separator", Kind::Bytes, "/", "the byte that separates the segments of a key"),
-    Flag::new("sort-by", Kind::Text, "total", "rank by total, live or history bytes"),
-    Flag::new("top", Kind::Int, "10", "number of prefixes, and of keys, to show"),
-];
+#[derive(Args)]
+pub struct Flags {
+    /// Group keys by this many segments after the prefix
+    #[arg(long, default_value_t = 2)]
+    depth: i64,
+    /// The byte that separates the segments of a key
+    #[arg(long, default_value = "/")]
+    separator: OsString,
+    /// Rank by total, live or history bytes
+    #[arg(long, default_value = "total", value_parser = ["total", "live", "history"])]
+    sort_by: String,
+    /// Number of prefixes, and of keys, to show
+    #[arg(long, default_value_t = 10)]
+    top: i64,
+}
 
 const UNSUPPORTED: &str = "the endpoint does not support usage: connect directly to a member \
                            that runs Quorate 0.4.0 or later, not to etcd or a gRPC proxy";
@@ -51,20 +62,20 @@ fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<UsageRequest, Failure> {
         [prefix] => prefix.clone(),
         _ => return Err(invalid("usage command accepts at most one prefix")),
     };
-    let number = |name: &str, max: usize| {
-        let number = u32::try_from(flags.int(name)).ok().filter(|number| *number as usize <= max);
+    let number = |name: &str, value: i64, max: usize| {
+        let number = u32::try_from(value).ok().filter(|number| *number as usize <= max);
         number.ok_or_else(|| invalid(&format!("--{name} must be between 0 and {max}")))
     };
-    let separator = flags.bytes("separator").to_vec();
+    let separator = flags.separator.as_bytes().to_vec();
     if separator.len() != 1 {
         return Err(invalid("--separator must be one byte"));
     }
-    let order = Order::from_str_name(&flags.text("sort-by").to_ascii_uppercase());
+    let order = Order::from_str_name(&flags.sort_by.to_ascii_uppercase());
     Ok(UsageRequest {
         prefix,
         separator,
-        depth: number("depth", UsageQuery::MAX_DEPTH)?,
-        top: number("top", UsageQuery::MAX_TOP)?,
+        depth: number("depth", flags.depth, UsageQuery::MAX_DEPTH)?,
+        top: number("top", flags.top, UsageQuery::MAX_TOP)?,
         order: order.ok_or_else(|| invalid("--sort-by must be total, live or history"))?.into(),
     })
 }

@@ -16,17 +16,10 @@ use quorate_core::api::etcdserverpb::{
     AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
 
-use super::flags::{Flag, Flags};
 use super::kv;
 use super::print::Printer;
 use super::settings::Settings;
 use super::user::{self, string_args};
-
-/// The flags of `role grant-permission` and `role revoke-permission`.
-pub static RANGE: [Flag; 2] = [
-    Flag::switch("from-key", "match all keys greater than or equal to the given key"),
-    Flag::switch("prefix", "match all keys with the given prefix"),
-];
 
 /// `role add <name>`
 pub async fn add(
@@ -107,7 +100,7 @@ pub async fn list(
 
 /// `role grant-permission <name> read|write|readwrite <key> [<range_end>]`
 pub async fn grant_permission(
-    flags: &Flags,
+    flags: &kv::Keys,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -135,7 +128,7 @@ pub async fn grant_permission(
 
 /// `role revoke-permission <name> <key> [<range_end>]`
 pub async fn revoke_permission(
-    flags: &Flags,
+    flags: &kv::Keys,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -178,8 +171,12 @@ fn permission_type(text: &str) -> Result<Type, Failure> {
 
 /// Returns the key and range end for a request. As in etcdctl, the end is ignored if the key is
 /// empty.
-fn key_range(flags: &Flags, key: &[u8], end: Option<&Vec<u8>>) -> Result<(Bytes, Bytes), Failure> {
-    let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
+fn key_range(
+    flags: &kv::Keys,
+    key: &[u8],
+    end: Option<&Vec<u8>>,
+) -> Result<(Bytes, Bytes), Failure> {
+    let kv::Keys { prefix, from_key } = *flags;
     let end = end.filter(|_| !key.is_empty());
     let range_end = match end {
         Some(_) if prefix => {
@@ -207,12 +204,11 @@ fn invalid_argument(text: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::flags::{Parsed, parse};
 
     fn range_of(line: &str) -> Result<(Bytes, Bytes), Failure> {
-        let mut flags = Flags::new(RANGE.iter().collect());
-        let args: Vec<_> = line.split(' ').map(std::ffi::OsString::from).collect();
-        let keys = flags.parse(&args).expect("known flags");
-        key_range(&flags, &keys[0], keys.get(1))
+        let Parsed { flags, args, .. } = parse(&line.split(' ').collect::<Vec<_>>()).unwrap();
+        key_range(&flags, &args[0], args.get(1))
     }
 
     #[test]

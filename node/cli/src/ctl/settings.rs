@@ -3,64 +3,94 @@
 //! Difference from etcd: an invalid value in the environment is an error. etcdctl ignores it, so a
 //! mistyped timeout silently becomes the default.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::ops::Deref;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, ValueHint};
 use quorate_client::credentials::Login;
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::settings::Settings as ClientSettings;
+use quorate_common::go::parse_duration;
 use quorate_common::tls::{Options, Pair};
 use quorate_common::to_stderr;
 
-use super::flags::{Flag, Flags, Kind};
+use super::flags::{self, ParseError};
 use crate::output::Format;
 
 /// The global flags.
-pub static GLOBAL: [Flag; 22] = [
-    Flag::new("auth-jwt-token", Kind::Text, "", "token to use instead of --user and --password"),
-    Flag::new("cacert", Kind::Text, "", "CA bundle for verifying server certificates"),
-    Flag::new("cert", Kind::Text, "", "TLS client certificate file"),
-    Flag::new("command-timeout", Kind::Duration, "5s", "timeout for short-running commands"),
-    Flag::switch("debug", "print the settings to stderr"),
-    Flag::new(
-        "dial-timeout",
-        Kind::Duration,
-        "2s",
-        "timeout for each connection attempt and for authentication",
-    ),
-    Flag::new("discovery-dns", Kind::Text, "", "DNS server to use instead of the system resolver"),
-    Flag::new("discovery-srv", Kind::Text, "", "domain whose SRV records list the endpoints")
-        .short('d'),
-    Flag::new("discovery-srv-name", Kind::Text, "", "suffix of the SRV service name"),
-    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "comma-separated gRPC endpoints"),
-    Flag::switch("hex", "print byte strings and IDs in hexadecimal"),
-    Flag::new("insecure-discovery", Kind::Bool, "true", "accept non-TLS endpoints in SRV records"),
-    Flag::switch("insecure-skip-tls-verify", "skip server certificate verification"),
-    Flag::new("insecure-transport", Kind::Bool, "true", "connect without TLS"),
-    Flag::new("keepalive-time", Kind::Duration, "2s", "idle time before a keepalive ping"),
-    Flag::new("keepalive-timeout", Kind::Duration, "6s", "timeout for a keepalive ping"),
-    Flag::new("key", Kind::Text, "", "private key for --cert"),
-    Flag::new("max-recv-bytes", Kind::Int, "0", "ignored: responses have no size limit"),
-    Flag::new("max-request-bytes", Kind::Int, "0", "ignored: only the server limits requests"),
-    Flag::new("password", Kind::Text, "", "password for --user, which is then only the name"),
-    Flag::new(
-        "user",
-        Kind::Text,
-        "",
-        "name[:password] for authentication; prompts if the password is omitted",
-    ),
-    Flag::new(
-        "write-out",
-        Kind::Text,
-        "simple",
-        "output format: fields, json, protobuf, simple or table",
-    )
-    .short('w'),
-];
-
-/// The message size limits of etcdctl, which scripts raise for large values. This client has none.
-const SIZE_LIMITS: [&str; 2] = ["max-recv-bytes", "max-request-bytes"];
+#[derive(Args)]
+#[command(next_help_heading = "Global options")]
+pub struct Global {
+    /// Token to use instead of --user and --password
+    #[arg(long, default_value_t)]
+    auth_jwt_token: String,
+    /// CA bundle for verifying server certificates
+    #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
+    cacert: String,
+    /// TLS client certificate file
+    #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
+    cert: String,
+    /// Timeout for short-running commands
+    #[arg(long, default_value = "5s", value_parser = parse_duration)]
+    command_timeout: Duration,
+    /// Print the settings to stderr
+    #[arg(long)]
+    debug: bool,
+    /// Timeout for each connection attempt and for authentication
+    #[arg(long, default_value = "2s", value_parser = parse_duration)]
+    dial_timeout: Duration,
+    /// DNS server to use instead of the system resolver
+    #[arg(long, default_value_t)]
+    pub discovery_dns: String,
+    /// Domain whose SRV records list the endpoints
+    #[arg(short, long, default_value_t)]
+    pub discovery_srv: String,
+    /// Suffix of the SRV service name
+    #[arg(long, default_value_t)]
+    pub discovery_srv_name: String,
+    /// Comma-separated gRPC endpoints
+    #[arg(long, default_value = "127.0.0.1:2379")]
+    endpoints: Vec<String>,
+    /// Print byte strings and IDs in hexadecimal
+    #[arg(long)]
+    hex: bool,
+    /// Accept non-TLS endpoints in SRV records
+    #[arg(long, default_value = "true")]
+    pub insecure_discovery: bool,
+    /// Skip server certificate verification
+    #[arg(long)]
+    insecure_skip_tls_verify: bool,
+    /// Connect without TLS
+    #[arg(long, default_value = "true")]
+    insecure_transport: bool,
+    /// Idle time before a keepalive ping
+    #[arg(long, default_value = "2s", value_parser = parse_duration)]
+    keepalive_time: Duration,
+    /// Timeout for a keepalive ping
+    #[arg(long, default_value = "6s", value_parser = parse_duration)]
+    keepalive_timeout: Duration,
+    /// Private key for --cert
+    #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
+    key: String,
+    /// Ignored: responses have no size limit
+    #[arg(long, default_value_t)]
+    max_recv_bytes: i64,
+    /// Ignored: only the server limits requests
+    #[arg(long, default_value_t)]
+    max_request_bytes: i64,
+    /// Password for --user, which is then only the name
+    #[arg(long, default_value_t)]
+    password: String,
+    /// NAME or NAME:PASSWORD for authentication; prompts if the password is omitted
+    #[arg(long, default_value_t)]
+    user: String,
+    /// Output format: fields, json, protobuf, simple or table
+    #[arg(short, long, default_value = "simple", value_parser = ["fields", "json", "protobuf", "simple", "table"])]
+    write_out: String,
+}
 
 /// Variables that belong to no flag.
 const OTHER_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
@@ -85,58 +115,57 @@ impl Deref for Settings {
 }
 
 impl Settings {
-    /// Reads the settings from the flags and the `ETCDCTL_*` environment variables.
-    pub fn new(
-        flags: &mut Flags,
-        variables: impl Iterator<Item = (OsString, OsString)>,
-    ) -> Result<Self, Failure> {
-        take_variables(flags, variables)?;
-        if flags.bool("debug") {
-            for flag in &GLOBAL {
-                to_stderr!("{}={}", variable(flag.name), redacted(flag, flags.text(flag.name)));
+    /// Validates the global flags, which were read from `matches`.
+    pub fn new(flags: &Global, matches: &ArgMatches) -> Result<Self, Failure> {
+        if flags.debug {
+            for flag in global_flags() {
+                let id = flag.get_id().as_str();
+                let values = matches.get_raw(id).unwrap_or_default();
+                let value = values.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(",");
+                to_stderr!("{}={}", variable(id), redacted(id, &value));
             }
         }
-        for name in SIZE_LIMITS.into_iter().filter(|name| flags.int(name) != 0) {
-            to_stderr!("warning: --{name} has no effect: this client does not limit message sizes");
+        // Scripts raise these limits of etcdctl for large values.
+        for (name, limit) in [
+            ("max-recv-bytes", flags.max_recv_bytes),
+            ("max-request-bytes", flags.max_request_bytes),
+        ] {
+            if limit != 0 {
+                to_stderr!(
+                    "warning: --{name} has no effect: this client does not limit message sizes"
+                );
+            }
         }
-        let (tls, is_secure) = transport(flags, "")?;
-        let Some(format) = Format::named(flags.text("write-out")) else {
+        let transport = Transport {
+            flag_prefix: "",
+            cacert: &flags.cacert,
+            cert: &flags.cert,
+            key: &flags.key,
+            is_insecure: flags.insecure_transport,
+        };
+        let tls = transport.tls()?;
+        let Some(format) = Format::named(&flags.write_out) else {
             return Err(Failure::new(Exit::Feature, "unsupported output format"));
         };
         let client = ClientSettings {
-            endpoints: flags.list("endpoints"),
-            tls: Options { accepts_any_server: flags.bool("insecure-skip-tls-verify"), ..tls },
-            is_secure,
-            dial_timeout: flags.duration("dial-timeout"),
-            command_timeout: flags.duration("command-timeout"),
-            is_timeout_given: flags.is_given("command-timeout"),
-            keepalive_time: flags.duration("keepalive-time"),
-            keepalive_timeout: flags.duration("keepalive-timeout"),
+            endpoints: flags::list(&flags.endpoints),
+            tls: Options { accepts_any_server: flags.insecure_skip_tls_verify, ..tls },
+            is_secure: transport.is_secure(),
+            dial_timeout: flags.dial_timeout,
+            command_timeout: flags.command_timeout,
+            is_timeout_given: is_given(matches, "command_timeout"),
+            keepalive_time: flags.keepalive_time,
+            keepalive_timeout: flags.keepalive_timeout,
             login: login(flags)?,
         };
-        Ok(Self { client, format, hex: flags.bool("hex") })
-    }
-
-    /// Returns the settings for the destination of `make-mirror`, from the `--dest-` flags.
-    pub fn of_destination(&self, flags: &Flags, endpoint: String) -> Result<Self, Failure> {
-        let (tls, is_secure) = transport(flags, "dest-")?;
-        let login = Login::new(flags.text("dest-user"), flags.text("dest-password"));
-        let login = login.map(|login| login.with_prompt("Destination Password: "));
-        let client = ClientSettings {
-            endpoints: vec![endpoint],
-            tls,
-            is_secure,
-            login,
-            ..self.client.clone()
-        };
-        Ok(Self { client, ..*self })
+        Ok(Self { client, format, hex: flags.hex })
     }
 }
 
-fn login(flags: &Flags) -> Result<Option<Login>, Failure> {
+fn login(flags: &Global) -> Result<Option<Login>, Failure> {
     // A token that was read from a file may end with a line break.
-    let token = flags.text("auth-jwt-token").trim_start_matches('\u{feff}').trim();
-    let (user, password) = (flags.text("user"), flags.text("password"));
+    let token = flags.auth_jwt_token.trim_start_matches('\u{feff}').trim();
+    let (user, password) = (&flags.user, &flags.password);
     if token.is_empty() {
         return Ok(Login::new(user, password));
     }
@@ -148,72 +177,104 @@ fn login(flags: &Flags) -> Result<Option<Login>, Failure> {
 }
 
 /// Returns a flag's value with any password or token removed.
-fn redacted<'a>(flag: &Flag, value: &'a str) -> &'a str {
-    match flag.name {
-        "password" | "auth-jwt-token" if !value.is_empty() => "(hidden)",
+fn redacted<'a>(id: &str, value: &'a str) -> &'a str {
+    match id {
+        "password" | "auth_jwt_token" if !value.is_empty() => "(hidden)",
         "user" => value.split(':').next().unwrap_or_default(),
         _ => value,
     }
 }
 
-/// Returns the TLS options from the flags with this prefix, and whether endpoints without a scheme
-/// use TLS.
-fn transport(flags: &Flags, prefix: &str) -> Result<(Options, bool), Failure> {
-    let text = |name| flags.text(&format!("{prefix}{name}"));
-    let file = |name| Some(text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let own = match (file("cert"), file("key")) {
-        (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
-        (None, None) => None,
-        (Some(_), None) | (None, Some(_)) => {
-            let text = format!("--{prefix}cert and --{prefix}key must be given together");
-            return Err(Failure::new(Exit::Error, text));
-        }
-    };
-    let trusted = file("cacert");
-    let is_secure =
-        own.is_some() || trusted.is_some() || !flags.bool(&format!("{prefix}insecure-transport"));
-    Ok((Options { own, trusted, ..Options::default() }, is_secure))
+/// The TLS flags for one cluster. An empty path means that the flag is not set.
+pub struct Transport<'a> {
+    /// The start of the flags' names, for errors.
+    pub flag_prefix: &'static str,
+    pub cacert: &'a str,
+    pub cert: &'a str,
+    pub key: &'a str,
+    pub is_insecure: bool,
 }
 
-fn variable(flag: &str) -> String {
-    format!("ETCDCTL_{}", flag.to_ascii_uppercase().replace('-', "_"))
+impl Transport<'_> {
+    /// Returns the TLS options.
+    pub fn tls(&self) -> Result<Options, Failure> {
+        let file = |path: &str| (!path.is_empty()).then(|| PathBuf::from(path));
+        let own = match (file(self.cert), file(self.key)) {
+            (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
+            (None, None) => None,
+            (Some(_), None) | (None, Some(_)) => {
+                let prefix = self.flag_prefix;
+                let text = format!("--{prefix}cert and --{prefix}key must be given together");
+                return Err(Failure::new(Exit::Error, text));
+            }
+        };
+        Ok(Options { own, trusted: file(self.cacert), ..Options::default() })
+    }
+
+    /// Whether endpoints without a scheme use TLS.
+    pub fn is_secure(&self) -> bool {
+        !self.is_insecure || !self.cert.is_empty() || !self.cacert.is_empty()
+    }
 }
 
-fn take_variables(
-    flags: &mut Flags,
+/// Returns the definitions of the global flags. Their IDs are the names of the fields of [`Global`].
+pub fn global_flags() -> Vec<Arg> {
+    Global::augment_args(Command::new("global")).get_arguments().cloned().collect()
+}
+
+fn is_given(matches: &ArgMatches, id: &str) -> bool {
+    matches.value_source(id) == Some(ValueSource::CommandLine)
+}
+
+fn variable(id: &str) -> String {
+    format!("ETCDCTL_{}", id.to_ascii_uppercase())
+}
+
+/// Turns the `ETCDCTL_*` variables into flags, to add to the command line that gave `matches`.
+///
+/// clap's own support for variables would let a flag override its variable silently.
+pub fn flags_of_variables(
+    global: &[Arg],
+    matches: &ArgMatches,
     variables: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<(), Failure> {
+) -> Result<Vec<OsString>, Failure> {
+    let mut words = Vec::new();
     for (name, value) in variables {
         let Some(name) = name.to_str().filter(|name| name.starts_with("ETCDCTL_")) else {
             continue;
         };
-        let Some(flag) = GLOBAL.iter().find(|flag| variable(flag.name) == name) else {
+        let mut ids = global.iter().map(|flag| flag.get_id().as_str());
+        let Some(id) = ids.find(|id| variable(id) == name) else {
             if !OTHER_VARIABLES.contains(&name) {
                 // Omit the value, which may be a password under a misspelled name.
                 log_variable("warn", "unrecognized environment variable", name);
             }
             continue;
         };
-        let value = value.as_encoded_bytes();
-        if flags.is_given(flag.name) {
+        if is_given(matches, id) {
             let text = "conflicting environment variable is shadowed by corresponding \
                         command-line flag (either unset environment variable or disable flag))";
             log_variable("fatal", text, name);
             return Err(Failure::silent(Exit::Error));
         }
-        if !value.is_empty() {
-            flags.set(flag.name, value).map_err(|reason| {
-                Failure::new(
-                    Exit::Arguments,
-                    format!(
-                        "invalid value {}for {name}: {reason}",
-                        crate::ctl::flags::quoted(value)
-                    ),
-                )
-            })?;
+        if value.is_empty() {
+            continue;
         }
+        let mut word = OsString::from(format!("--{}=", id.replace('_', "-")));
+        word.push(value);
+        words.push(word);
     }
-    Ok(())
+    Ok(words)
+}
+
+/// Explains the error of a command line that was valid before the variables were added to it.
+pub fn invalid_variable(error: ParseError) -> Failure {
+    match error {
+        ParseError::Invalid(text) => {
+            Failure::new(Exit::Arguments, format!("in an ETCDCTL_* variable: {text}"))
+        }
+        ParseError::Help => unreachable!("no variable stands for --help"),
+    }
 }
 
 /// Logs a message about an environment variable, in etcdctl's format.
@@ -227,10 +288,13 @@ mod tests {
     use super::*;
 
     fn settings(args: &[&str], variables: &[(&str, &str)]) -> Result<Settings, Failure> {
-        let args: Vec<OsString> = args.iter().map(OsString::from).collect();
-        let mut flags = Flags::new(GLOBAL.iter().collect());
-        flags.parse(&args).map_err(|_| Failure::silent(Exit::Error))?;
-        Settings::new(&mut flags, variables.iter().map(|(name, value)| (name.into(), value.into())))
+        let given = flags::parse::<Global>(args).unwrap().matches;
+        let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
+        let mut words = flags_of_variables(&global_flags(), &given, variables)?;
+        words.extend(args.iter().map(OsString::from));
+        let words: Vec<_> = words.iter().map(|word| word.as_encoded_bytes()).collect();
+        let all = flags::parse(&words).map_err(invalid_variable)?;
+        Settings::new(&all.flags, &all.matches)
     }
 
     #[test]
@@ -253,10 +317,8 @@ mod tests {
         let settings = settings(&[], &variables).unwrap();
         let text = format!("{settings:?}");
         assert!(text.contains("\"root\"") && !text.contains("secret"), "{text}");
-        let [password, user] = ["password", "user"]
-            .map(|name| GLOBAL.iter().find(|flag| flag.name == name).expect("a global flag"));
-        assert_eq!((redacted(password, ""), redacted(password, "secret")), ("", "(hidden)"));
-        assert_eq!((redacted(user, "root"), redacted(user, "root:secret")), ("root", "root"));
+        assert_eq!((redacted("password", ""), redacted("password", "secret")), ("", "(hidden)"));
+        assert_eq!((redacted("user", "root"), redacted("user", "root:secret")), ("root", "root"));
     }
 
     #[test]
@@ -264,7 +326,7 @@ mod tests {
         let given = settings(&[], &[("ETCDCTL_AUTH_JWT_TOKEN", "secret\r\n")]).unwrap();
         assert!(given.login.as_ref().is_some_and(|login| login.known().is_some()));
         assert!(!format!("{given:?}").contains("secret"));
-        assert_eq!(redacted(&GLOBAL[0], "secret"), "(hidden)");
+        assert_eq!(redacted("auth_jwt_token", "secret"), "(hidden)");
         for args in [["--auth-jwt-token=secret", "--user=a"], ["--auth-jwt-token", "secret\nb"]] {
             let failure = settings(&args, &[]).unwrap_err();
             assert!(failure.exit == Exit::Arguments && !format!("{failure:?}").contains("secret"));

@@ -22,7 +22,6 @@ use quorate_common::runtime::wait_for_signal;
 use quorate_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
 use tonic::Streaming;
 
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
 use super::user::string_args;
@@ -111,41 +110,13 @@ async fn connect(client: &Client, endpoints: &[String]) -> Result<UserChannel, F
     Err(Failure::new(Exit::Connection, format!("{}: {reason}", endpoints.concat())))
 }
 
-/// The flags of `snapshot restore`, which are those of etcdutl.
-pub static RESTORE: [Flag; 10] = [
-    Flag::new("data-dir", Kind::Text, "", "data directory to create"),
-    Flag::new("wal-dir", Kind::Text, "", "WAL directory to create, if outside --data-dir"),
-    Flag::new("name", Kind::Text, "default", "name of this member"),
-    Flag::new(
-        "initial-cluster",
-        Kind::Text,
-        "default=http://localhost:2380",
-        "initial members of the restored cluster, as name=peer-URL pairs",
-    ),
-    Flag::new("initial-cluster-token", Kind::Text, "etcd-cluster", "token of the restored cluster"),
-    Flag::new(
-        "initial-advertise-peer-urls",
-        Kind::Text,
-        "http://localhost:2380",
-        "peer URLs that this member advertises",
-    ),
-    Flag::switch("skip-hash-check", "accept a backup without a checksum"),
-    Flag::new("bump-revision", Kind::Int, "0", "amount to add to the restored revision"),
-    Flag::switch("mark-compacted", "mark all revisions of the backup as compacted"),
-    Flag::new("initial-memory-map-size", Kind::Int, "0", "ignored; for etcd compatibility"),
-];
+/// `snapshot status <file>`, which etcd 3.5 moved to etcdutl.
+pub fn status(args: &[Vec<u8>], settings: &Settings) -> Result<(), Failure> {
+    let files = args.iter().map(|file| OsString::from_vec(file.clone()).into()).collect();
+    utl::snapshot(utl::Snapshot::Status { files }, settings.format)
+}
 
-/// Delegates `snapshot status` and `snapshot restore` to `utl`. etcd 3.5 moved them to etcdutl.
-pub fn delegate_to_utl(
-    subcommand: &str,
-    flags: &Flags,
-    args: &[Vec<u8>],
-    settings: &Settings,
-) -> Result<(), Failure> {
-    let given = RESTORE.iter().filter(|flag| subcommand == "restore" && flags.is_given(flag.name));
-    let given = given.map(|flag| format!("--{}={}", flag.name, flags.text(flag.name)).into());
-    let format = format!("--write-out={}", settings.format.name());
-    let files = args.iter().map(|file| OsString::from_vec(file.clone()));
-    let line = ["snapshot".into(), subcommand.into(), format.into()].into_iter().chain(given);
-    utl::execute(line.chain(["--".into()]).chain(files))
+/// `snapshot restore <file>`, which etcd 3.5 moved to etcdutl.
+pub fn restore(flags: utl::Restore, settings: &Settings) -> Result<(), Failure> {
+    utl::snapshot(utl::Snapshot::Restore(flags), settings.format)
 }

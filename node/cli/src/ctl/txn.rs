@@ -16,10 +16,9 @@
 //! range delete also skips the two-second delay of `del`, since nothing is sent before the last
 //! empty line.
 
-use std::ffi::OsString;
 use std::io::{BufRead, Write};
-use std::os::unix::ffi::OsStringExt;
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
@@ -28,14 +27,17 @@ use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, Tar
 use quorate_core::api::etcdserverpb::request_op::Request;
 use quorate_core::api::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
-use super::flags::{Flag, Flags};
 use super::print::Printer;
 use super::settings::Settings;
-use super::{kv, line};
+use super::{flags, kv, line};
 
 /// The flags of `txn`.
-pub static FLAGS: [Flag; 1] =
-    [Flag::switch("interactive", "prompt for each part of the transaction").short('i')];
+#[derive(Args)]
+pub struct Flags {
+    /// Prompt for each part of the transaction
+    #[arg(short, long)]
+    interactive: bool,
+}
 
 /// `txn`
 pub async fn txn(
@@ -50,7 +52,7 @@ pub async fn txn(
     let client = Client::with_given_timeout(settings)?;
     // Authenticate first, so that the user does not type a transaction in vain.
     client.log_in().await?;
-    let prompts = flags.bool("interactive");
+    let prompts = flags.interactive;
     let request = read(&mut std::io::stdin().lock(), |title| match prompts {
         true => printer.line(title),
         false => Ok(()),
@@ -171,9 +173,6 @@ fn read_parts(text: &[u8], parts: &mut Parts) -> Option<()> {
     Some(())
 }
 
-/// The commands allowed in a transaction, with their flags.
-static OPERATIONS: [(&str, &[Flag]); 3] = [("del", &kv::DEL), ("get", &kv::GET), ("put", &kv::PUT)];
-
 fn operation(line: &[u8]) -> Result<RequestOp, Failure> {
     let shown = String::from_utf8_lossy(line);
     let bad = |what| Failure::new(Exit::Input, format!("invalid txn {what}: {shown}"));
@@ -182,17 +181,19 @@ fn operation(line: &[u8]) -> Result<RequestOp, Failure> {
     if args.is_empty() {
         return Err(bad("compare request"));
     }
-    let known =
-        OPERATIONS.iter().find(|(name, _)| !word.is_empty() && name.as_bytes().starts_with(word));
-    let Some((name, known)) = known else { return Err(bad("request")) };
-    let mut flags = Flags::new(known.iter().collect());
-    let args: Vec<OsString> = args.iter().cloned().map(OsString::from_vec).collect();
-    let args = flags.parse(&args).map_err(|_| bad("request"))?;
-    let request = match *name {
+    let is_named = |name: &str| !word.is_empty() && name.as_bytes().starts_with(word);
+    let request = if is_named("put") {
+        let put = flags::parse(args).map_err(|_| bad("request"))?;
         // A missing value cannot come from stdin, which holds the rest of the transaction.
-        "put" => Request::RequestPut(kv::put_request(&flags, &args, || None)?),
-        "del" => Request::RequestDeleteRange(kv::del_request(&flags, &args)?),
-        _ => Request::RequestRange(kv::get_request(&flags, &args)?),
+        Request::RequestPut(kv::put_request(&put.flags, &put.args, || None)?)
+    } else if is_named("del") {
+        let del = flags::parse(args).map_err(|_| bad("request"))?;
+        Request::RequestDeleteRange(kv::del_request(&del.flags, &del.args)?)
+    } else if is_named("get") {
+        let get = flags::parse(args).map_err(|_| bad("request"))?;
+        Request::RequestRange(kv::get_request(&get.flags, &get.args)?)
+    } else {
+        return Err(bad("request"));
     };
     Ok(RequestOp { request: Some(request) })
 }

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::password::{self, Password};
@@ -12,42 +13,48 @@ use quorate_core::api::etcdserverpb::{
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
 
-use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::role;
 use super::settings::Settings;
 
-/// Shared by `user add` and `user passwd`.
-const INTERACTIVE: Flag = Flag::new(
-    "interactive",
-    Kind::Bool,
-    "true",
-    "prompt for the password; if false, read it from one line of stdin",
-);
+/// The flag that selects how `user add` and `user passwd` read a password.
+#[derive(Args)]
+pub struct Prompt {
+    /// Prompt for the password; if false, read it from one line of stdin
+    #[arg(long, default_value = "true")]
+    interactive: bool,
+}
 
 /// The flags of `user add`.
-pub static ADD: [Flag; 3] = [
-    INTERACTIVE,
-    Flag::new("new-user-password", Kind::Text, "", "password of the new user"),
-    Flag::switch("no-password", "create a user that authenticates only by client certificate"),
-];
+#[derive(Args)]
+pub struct Add {
+    #[command(flatten)]
+    prompt: Prompt,
+    /// Password of the new user
+    #[arg(long, default_value_t)]
+    new_user_password: String,
+    /// Create a user that authenticates only by client certificate
+    #[arg(long)]
+    no_password: bool,
+}
 
 /// The flags of `user get`.
-pub static GET: [Flag; 1] =
-    [Flag::switch("detail", "also show the permissions of the user's roles")];
-
-/// The flags of `user passwd`.
-pub static PASSWD: [Flag; 1] = [INTERACTIVE];
+#[derive(Args)]
+pub struct Get {
+    /// Also show the permissions of the user's roles
+    #[arg(long)]
+    detail: bool,
+}
 
 /// `user add <name>[:<password>]`
 pub async fn add(
-    flags: &Flags,
+    flags: &Add,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let [name] = string_args(args, "user add command requires user name as its argument")?;
-    let request = add_request(flags, &name, |name| new_password(flags, name))?;
+    let request = add_request(flags, &name, |name| new_password(&flags.prompt, name))?;
     let response = Client::with_given_timeout(settings)?
         .call(RetryPolicy::Never, |channel| {
             let request = request.clone();
@@ -76,7 +83,7 @@ pub async fn delete(
 
 /// `user get <name>`
 pub async fn get(
-    flags: &Flags,
+    flags: &Get,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -89,7 +96,7 @@ pub async fn get(
             async move { AuthClient::new(channel).user_get(request).await }
         })
         .await?;
-    if !flags.bool("detail") {
+    if !flags.detail {
         return printer.user_get(&name, &response);
     }
     // Only the roles follow `--write-out`. The lines around them are the same in every format.
@@ -119,7 +126,7 @@ pub async fn list(
 
 /// `user passwd <name>`
 pub async fn passwd(
-    flags: &Flags,
+    flags: &Prompt,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -193,12 +200,12 @@ pub fn text(arg: &[u8]) -> Result<String, Failure> {
 /// Builds the request for a new user. The password comes from a flag, from `name:password`, or from
 /// a prompt. If a flag decides it, a colon is part of the name.
 fn add_request(
-    flags: &Flags,
+    flags: &Add,
     argument: &str,
     prompt: impl FnOnce(&str) -> Result<Password, Failure>,
 ) -> Result<AuthUserAddRequest, Failure> {
-    let no_password = flags.bool("no-password");
-    let given = flags.text("new-user-password");
+    let no_password = flags.no_password;
+    let given = &flags.new_user_password;
     let (name, password) = match argument.split_once(':') {
         _ if no_password => (argument, Password::new("")),
         _ if !given.is_empty() => (argument, Password::new(given)),
@@ -214,8 +221,8 @@ fn add_request(
     })
 }
 
-fn new_password(flags: &Flags, user: &str) -> Result<Password, Failure> {
-    if flags.bool("interactive") {
+fn new_password(flags: &Prompt, user: &str) -> Result<Password, Failure> {
+    if flags.interactive {
         password::ask_new(user)
     } else {
         password::read(&mut std::io::stdin().lock())
@@ -229,13 +236,13 @@ fn invalid_argument(text: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::flags::{Parsed, parse};
 
     #[test]
     fn where_the_password_of_a_new_user_comes_from() {
         let request = |line: &str| {
-            let mut flags = Flags::new(ADD.iter().collect());
-            let args: Vec<_> = line.split(' ').map(std::ffi::OsString::from).collect();
-            let [name] = string_args(&flags.parse(&args).expect("known flags"), "").unwrap();
+            let Parsed { flags, args, .. } = parse(&line.split(' ').collect::<Vec<_>>()).unwrap();
+            let [name] = string_args(&args, "").unwrap();
             let request = add_request(&flags, &name, |name| Ok(Password::new(&name.repeat(2))))?;
             let no_password = request.options.is_some_and(|options| options.no_password);
             Ok((request.name, request.password, no_password))

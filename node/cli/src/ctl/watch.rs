@@ -13,6 +13,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::process::{Command, Stdio};
 
 use bytes::Bytes;
+use clap::Args;
 use quorate_client::client::{self, Client};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::watchers::{WatchUpdate, Watchers};
@@ -21,19 +22,30 @@ use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use quorate_core::api::mvccpb::Event;
 use tokio::sync::mpsc::{Receiver, channel};
 
-use super::flags::{Flag, Flags, Kind, ParseError};
+use super::flags::{self, ParseError, Parsed};
 use super::print::Printer;
 use super::settings::Settings;
 use super::{kv, line, program};
 
 /// The flags of `watch`.
-pub static FLAGS: [Flag; 5] = [
-    Flag::switch("interactive", "read watch commands from stdin, one per line").short('i'),
-    Flag::switch("prefix", "match all keys with the given prefix"),
-    Flag::switch("prev-kv", "include the previous key-value pair in each event"),
-    Flag::switch("progress-notify", "request periodic progress notifications from the server"),
-    Flag::new("rev", Kind::Int, "0", "revision to start watching from"),
-];
+#[derive(Args)]
+pub struct Flags {
+    /// Read watch commands from stdin, one per line
+    #[arg(short, long)]
+    interactive: bool,
+    /// Match all keys with the given prefix
+    #[arg(long)]
+    prefix: bool,
+    /// Include the previous key-value pair in each event
+    #[arg(long)]
+    prev_kv: bool,
+    /// Request periodic progress notifications from the server
+    #[arg(long)]
+    progress_notify: bool,
+    /// Revision to start watching from
+    #[arg(long, default_value_t)]
+    rev: i64,
+}
 
 /// Messages for the two cancellation reasons that the server does not send as text.
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -43,6 +55,7 @@ const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 pub async fn watch(
     flags: &Flags,
     args: &[Vec<u8>],
+    before_dashes: Option<usize>,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
@@ -51,10 +64,10 @@ pub async fn watch(
     client.log_in().await?;
     let watchers = Watchers::new(client);
     let mut session = Session { variables, watchers, programs: Vec::new(), printer };
-    if flags.bool("interactive") {
+    if flags.interactive {
         return session.execute_lines(typed_lines()).await;
     }
-    let arguments = Arguments::new(flags, args, &session.variables)?;
+    let arguments = Arguments::new(args, before_dashes, &session.variables)?;
     session.start(arguments.request(flags).map_err(invalid_argument)?, arguments.program);
     loop {
         let update = session.watchers.next().await;
@@ -90,12 +103,16 @@ struct Arguments {
 }
 
 impl Arguments {
-    fn new(flags: &Flags, args: &[Vec<u8>], variables: &Variables) -> Result<Self, Failure> {
-        let (keys, program) = match flags.before_dashes() {
+    fn new(
+        args: &[Vec<u8>],
+        before_dashes: Option<usize>,
+        variables: &Variables,
+    ) -> Result<Self, Failure> {
+        let (keys, program) = match before_dashes {
             Some(index) => args.split_at(index),
             None => (args, [].as_slice()),
         };
-        if flags.before_dashes().is_some() && program.is_empty() {
+        if before_dashes.is_some() && program.is_empty() {
             return Err(invalid_argument(
                 "bad number of arguments (found separator --, but no commands)",
             ));
@@ -119,7 +136,7 @@ impl Arguments {
     /// Builds the watch request. As in etcdctl, the range end is ignored if more arguments follow
     /// it.
     fn request(&self, flags: &Flags) -> Result<WatchCreateRequest, &'static str> {
-        let prefix = flags.bool("prefix");
+        let prefix = flags.prefix;
         let (key, range_end) = match self.keys.as_slice() {
             [] => return Err("bad number of arguments"),
             [_, _] if prefix => return Err("`range_end` and `--prefix` are mutually exclusive"),
@@ -130,9 +147,9 @@ impl Arguments {
         Ok(WatchCreateRequest {
             key,
             range_end,
-            start_revision: flags.int("rev"),
-            progress_notify: flags.bool("progress-notify"),
-            prev_kv: flags.bool("prev-kv"),
+            start_revision: flags.rev,
+            progress_notify: flags.progress_notify,
+            prev_kv: flags.prev_kv,
             ..WatchCreateRequest::default()
         })
     }
@@ -200,13 +217,12 @@ impl<W: Write> Session<'_, W> {
     }
 
     fn execute_watch(&mut self, args: &[Vec<u8>]) -> Result<Result<(), &'static str>, Failure> {
-        let mut flags = Flags::new(FLAGS.iter().collect());
-        let args: Vec<_> = args.iter().cloned().map(OsString::from_vec).collect();
-        let args = flags.parse(&args).map_err(|error| match error {
-            ParseError::Help => invalid_argument("pflag: help requested"),
-            ParseError::Invalid(text) => invalid_argument(&text),
-        })?;
-        let arguments = Arguments::new(&flags, &args, &self.variables)?;
+        let Parsed { flags, args, before_dashes, .. } =
+            flags::parse(args).map_err(|error| match error {
+                ParseError::Help => invalid_argument("pflag: help requested"),
+                ParseError::Invalid(text) => invalid_argument(&text),
+            })?;
+        let arguments = Arguments::new(&args, before_dashes, &self.variables)?;
         Ok(arguments.request(&flags).map(|request| self.start(request, arguments.program)))
     }
 
@@ -289,11 +305,9 @@ mod tests {
 
     fn arguments(args: &[&str], key: &str, end: &str) -> Result<(String, Vec<OsString>), String> {
         let variables = Variables { key: key.into(), end: end.into() };
-        let mut flags = Flags::new(FLAGS.iter().collect());
-        let args: Vec<OsString> = args.iter().map(OsString::from).collect();
-        let args = flags.parse(&args).expect("known flags");
+        let Parsed { flags, args, before_dashes, .. } = flags::parse(args).unwrap();
         let arguments =
-            Arguments::new(&flags, &args, &variables).map_err(|failure| failure.text)?;
+            Arguments::new(&args, before_dashes, &variables).map_err(|failure| failure.text)?;
         let request = arguments.request(&flags)?;
         Ok((format!("{:?} {:?}", request.key, request.range_end), arguments.program))
     }

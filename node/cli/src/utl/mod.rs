@@ -33,8 +33,10 @@ use quorate_core::store::{Database, HashStep, Restoration, Store, Summary};
 use quorate_server::internal::{abort, run_tool};
 
 use self::backup::BackupFile;
-use self::flags::{Command, Line, Snapshot};
+use self::flags::{Command, Line};
+pub(crate) use self::flags::{Restore, Snapshot};
 use crate::invocation::{display_name, finish};
+use crate::output::Format;
 
 const HASH_BATCH_RECORDS: usize = 100_000;
 
@@ -58,10 +60,9 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs a command that `ctl` delegates.
-pub fn execute(line: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
-    let program = OsString::from(display_name("etcdctl", "quorate ctl"));
-    let line = Line::try_parse_from([program].into_iter().chain(line));
-    line.map_err(|error| Failure::new(Exit::Arguments, error.to_string())).and_then(run_command)
+pub(crate) fn snapshot(command: Snapshot, format: Format) -> Result<(), Failure> {
+    let write_out = format.name().to_owned();
+    run_command(Line { write_out, timeout: None, command: Command::Snapshot(command) })
 }
 
 fn run_command(line: Line) -> Result<(), Failure> {

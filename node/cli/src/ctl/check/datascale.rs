@@ -6,14 +6,10 @@ use std::time::Duration;
 use quorate_client::failure::{Exit, Failure};
 
 use super::load::Load;
-use super::{Check, error_lines, memory};
-use crate::ctl::flags::{Flag, Flags};
+use super::{Check, Flags, error_lines, memory};
 use crate::ctl::print::Printer;
 use crate::ctl::settings::Settings;
 use crate::progress;
-
-/// The flags of `check datascale`.
-pub static FLAGS: [Flag; 4] = crate::ctl::check::flags("/etcdctl-check-datascale/");
 
 /// The number of keys and clients for each workload.
 const SIZES: [(u64, usize); 4] =
@@ -41,7 +37,7 @@ pub async fn check(
         KEY_BYTES + VALUE_BYTES
     ))?;
     let load = Load {
-        prefix: flags.text("prefix").to_owned(),
+        prefix: flags.prefix.clone(),
         key_size: KEY_BYTES,
         value_size: VALUE_BYTES,
         clients,

@@ -15,6 +15,7 @@ pub mod perf;
 use std::io::Write;
 use std::time::Duration;
 
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy, revision};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -24,7 +25,6 @@ use quorate_core::api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, RangeRequest,
 };
 
-use super::flags::{Flag, Flags, Kind};
 use super::kv;
 use super::print::Printer;
 use super::settings::Settings;
@@ -35,14 +35,21 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The values of `--load`, from smallest to largest.
 const LOADS: [[&str; 2]; 4] = [["s", "small"], ["m", "medium"], ["l", "large"], ["xl", "xLarge"]];
 
-/// Returns the flags of a check whose default key prefix is `prefix`.
-const fn flags(prefix: &'static str) -> [Flag; 4] {
-    [
-        Flag::switch("auto-compact", "compact the history after the check"),
-        Flag::switch("auto-defrag", "defragment the endpoints after the check"),
-        Flag::new("load", Kind::Text, "s", "workload size: s (small), m (medium), l (large) or xl"),
-        Flag::new("prefix", Kind::Text, prefix, "prefix for the test keys; no key may have it yet"),
-    ]
+/// The flags of both checks. Each has its own default prefix.
+#[derive(Args)]
+pub struct Flags {
+    /// Compact the history after the check
+    #[arg(long)]
+    auto_compact: bool,
+    /// Defragment the endpoints after the check
+    #[arg(long)]
+    auto_defrag: bool,
+    /// Workload size: s (small), m (medium), l (large) or xl
+    #[arg(long, default_value = "s", value_parser = ["s", "m", "l", "xl"])]
+    load: String,
+    /// Prefix for the test keys; no key may have it yet
+    #[arg(long, required = false)]
+    prefix: String,
 }
 
 /// The setup and cleanup that both checks share.
@@ -56,7 +63,7 @@ impl<'a> Check<'a> {
     /// Fails if the prefix already has keys. The error suggests a command to delete them, enclosed
     /// in the given quote.
     async fn new(flags: &'a Flags, settings: &'a Settings, quote: &str) -> Result<Self, Failure> {
-        let prefix = flags.text("prefix");
+        let prefix = &flags.prefix;
         if prefix.is_empty() {
             let text = "--prefix must not be empty: the check deletes all keys with that prefix";
             return Err(Failure::new(Exit::Arguments, text));
@@ -75,7 +82,7 @@ impl<'a> Check<'a> {
 
     /// Deletes the test keys, and returns the resulting revision.
     async fn delete_keys(&self) -> Result<i64, Failure> {
-        let (key, range_end) = kv::prefix(self.flags.text("prefix").as_bytes());
+        let (key, range_end) = kv::prefix(self.flags.prefix.as_bytes());
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
         let response = self.client.call(RetryPolicy::Harmless, |channel| {
             let request = request.clone();
@@ -90,7 +97,7 @@ impl<'a> Check<'a> {
         revision: i64,
         printer: &mut Printer<impl Write>,
     ) -> Result<(), Failure> {
-        if !self.flags.bool("auto-compact") {
+        if !self.flags.auto_compact {
             return Ok(());
         }
         printer.line(&format!("Compacting with revision {revision}"))?;
@@ -104,7 +111,7 @@ impl<'a> Check<'a> {
 
     /// Defragments each endpoint if `--auto-defrag` is set.
     async fn defragment(&self, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
-        if !self.flags.bool("auto-defrag") {
+        if !self.flags.auto_defrag {
             return Ok(());
         }
         for endpoint in &self.settings.endpoints {
@@ -124,7 +131,7 @@ impl<'a> Check<'a> {
 
 /// Returns the index of `--load` in [`LOADS`].
 fn load_index(flags: &Flags) -> Result<usize, Failure> {
-    let name = flags.text("load");
+    let name = flags.load.as_str();
     let index = LOADS.iter().position(|names| names.contains(&name));
     index.ok_or_else(|| Failure::new(Exit::Feature, format!("unknown load option {name}")))
 }

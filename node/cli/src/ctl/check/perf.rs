@@ -6,15 +6,11 @@ use std::time::Duration;
 use quorate_client::failure::{Exit, Failure};
 
 use super::load::Load;
-use super::{Check, error_lines};
+use super::{Check, Flags, error_lines};
 use crate::bench::load::Outcome;
-use crate::ctl::flags::{Flag, Flags};
 use crate::ctl::print::Printer;
 use crate::ctl::settings::Settings;
 use crate::progress;
-
-/// The flags of `check perf`.
-pub static FLAGS: [Flag; 4] = crate::ctl::check::flags("/etcdctl-check-perf/");
 
 /// The puts per second and number of clients for each workload.
 const RATES: [(u32, usize); 4] = [(150, 50), (1000, 200), (8000, 500), (15_000, 1000)];
@@ -36,7 +32,7 @@ pub async fn check(
     let (rate, clients) = RATES[crate::ctl::check::load_index(flags)?];
     let check = Check::new(flags, settings, "'").await?;
     let load = Load {
-        prefix: flags.text("prefix").to_owned(),
+        prefix: flags.prefix.clone(),
         key_size: 256,
         value_size: 1024,
         clients,

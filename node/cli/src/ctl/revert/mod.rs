@@ -8,9 +8,12 @@ mod history;
 mod proof;
 
 use std::collections::HashMap;
+use std::ffi::OsString;
 use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
 
 use bytes::Bytes;
+use clap::Args;
 use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
@@ -26,7 +29,6 @@ use quorate_core::api::mvccpb::KeyValue;
 
 use self::archive::Query;
 use self::history::{History, is_compacted, latest_revision};
-use super::flags::{Flag, Flags, Kind};
 use super::kv;
 use super::mirror::{MAX_BATCH_BYTES, MAX_BATCH_PUTS};
 use super::print::Printer;
@@ -34,14 +36,27 @@ use super::settings::Settings;
 use crate::output::Format;
 
 /// The flags of `revert`.
-pub static FLAGS: [Flag; 6] = [
-    Flag::new("prefix", Kind::Bytes, "", "revert the keys with this prefix; '' means all keys"),
-    Flag::new("rev", Kind::Int, "0", "revision to return to: the last one before the accident"),
-    Flag::new("through", Kind::Int, "0", "last revision to undo; a preview defaults to the latest"),
-    Flag::new("archive", Kind::Text, "", "read compacted revisions from this --backup-url"),
-    Flag::new("generation", Kind::Text, "", "use only this generation of a forked --archive"),
-    Flag::switch("yes", "write the changes instead of previewing them; requires --through"),
-];
+#[derive(Args)]
+pub struct Flags {
+    /// Revert the keys with this prefix; '' means all keys
+    #[arg(long)]
+    prefix: Option<OsString>,
+    /// Revision to return to: the last one before the accident
+    #[arg(long, default_value_t)]
+    rev: i64,
+    /// Last revision to undo; a preview defaults to the latest
+    #[arg(long)]
+    through: Option<i64>,
+    /// Read compacted revisions from this --backup-url
+    #[arg(long)]
+    archive: Option<String>,
+    /// Use only this generation of a forked --archive
+    #[arg(long)]
+    generation: Option<String>,
+    /// Write the changes instead of previewing them; requires --through
+    #[arg(long)]
+    yes: bool,
+}
 
 /// Parts of the errors with which a server rejects a transaction for its size.
 const TOO_LARGE: [&str; 3] = ["too many operations", "request is too large", "larger than max"];
@@ -55,22 +70,26 @@ pub async fn revert(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let invalid = |text: &str| Err(Failure::new(Exit::Arguments, text));
-    let (prefix, target, writes) = (flags.bytes("prefix"), flags.int("rev"), flags.bool("yes"));
-    let through = flags.is_given("through").then(|| flags.int("through"));
-    if !args.is_empty() || !flags.is_given("prefix") || target < 1 {
-        return invalid("revert requires --prefix and a positive --rev, and takes no arguments");
-    }
+    let (target, through, writes) = (flags.rev, flags.through, flags.yes);
+    let prefix = match &flags.prefix {
+        Some(prefix) if args.is_empty() && target >= 1 => prefix.as_bytes(),
+        Some(_) | None => {
+            return invalid(
+                "revert requires --prefix and a positive --rev, and takes no arguments",
+            );
+        }
+    };
     if writes && through.is_none() {
         return invalid("--yes requires --through; the preview without --yes prints its value");
     }
     if through.is_some_and(|through| through < target) {
         return invalid("--through must not be less than --rev");
     }
-    let generation = flags.is_given("generation").then(|| flags.text("generation").parse());
+    let generation = flags.generation.as_deref().map(str::parse);
     let Ok(generation) = generation.transpose() else {
         return invalid("--generation must be an ID from `quorate utl archive list`");
     };
-    if generation.is_some() && !flags.is_given("archive") {
+    if generation.is_some() && flags.archive.is_none() {
         return invalid("--generation requires --archive");
     }
     if settings.format != Format::Simple {
@@ -83,8 +102,8 @@ pub async fn revert(
         return invalid(&format!("--rev and --through must not exceed the revision, {latest}"));
     }
     let mut revert = Revert { client, printer, through, writes, counts: Counts::default() };
-    let history = if flags.is_given("archive") {
-        let (url, prefix) = (flags.text("archive").to_owned(), prefix.to_vec());
+    let history = if let Some(url) = &flags.archive {
+        let (url, prefix) = (url.clone(), prefix.to_vec());
         Query { url, generation, prefix, target, through }.history(client).await?
     } else {
         let history = History::of_cluster(client, prefix, [target, through, latest]).await;
