@@ -14,7 +14,7 @@
 use std::fmt;
 use std::io::{self, BufRead, Read, Stdin, Write};
 
-use quorate_common::text_file::BYTE_ORDER_MARK;
+use quorate_common::text_file;
 use rustix::process::{Signal, getpid, kill_process};
 use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr,
@@ -75,14 +75,14 @@ pub fn ask(prompt: &str) -> Result<Password, Failure> {
         let _ = kill_process(getpid(), Signal::INT);
         return Err(Failure::silent(Exit::CtrlC));
     }
-    password(line.map_err(failed)?)
+    password(&line.map_err(failed)?)
 }
 
 /// Reads a password from standard input, without a prompt.
 pub fn read(input: &mut impl BufRead) -> Result<Password, Failure> {
     let line = read_line(input)
         .map_err(|error| invalid_argument(&format!("failed to read password: {error}")))?;
-    let password = password(line)?;
+    let password = password(&line)?;
     check_not_empty(&password)?;
     Ok(password)
 }
@@ -96,10 +96,12 @@ fn read_line(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-fn password(line: Vec<u8>) -> Result<Password, Failure> {
-    let text =
-        String::from_utf8(line).map_err(|_| invalid_argument("the password is not valid UTF-8"))?;
-    Ok(Password::new(text.trim_start_matches(BYTE_ORDER_MARK).trim()))
+fn password(line: &[u8]) -> Result<Password, Failure> {
+    // UTF-16 is rejected too: the line ended at a byte that may be half of another character.
+    match text_file::decode(line) {
+        Ok(text) if str::from_utf8(line).is_ok() => Ok(Password::new(text.trim())),
+        Ok(_) | Err(_) => Err(invalid_argument("the password is not valid UTF-8")),
+    }
 }
 
 fn check_not_empty(password: &Password) -> Result<(), Failure> {
@@ -170,6 +172,18 @@ mod tests {
             read(&mut &b"secret\xff\n"[..]),
             Err(invalid_argument("the password is not valid UTF-8"))
         );
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_not_part_of_the_password_and_utf16_is_rejected() {
+        assert_eq!(read(&mut "\u{feff}secret\r\n".as_bytes()), Ok(Password::new("secret")));
+        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            let input: Vec<u8> = "\u{feff}a\u{4e0a}b\n".encode_utf16().flat_map(bytes).collect();
+            assert_eq!(
+                read(&mut &input[..]),
+                Err(invalid_argument("the password is not valid UTF-8"))
+            );
+        }
     }
 
     #[test]

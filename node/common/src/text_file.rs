@@ -64,9 +64,6 @@ pub fn decode(bytes: &[u8]) -> Result<String, MalformedText> {
     }
 }
 
-/// The byte-order mark that some editors put at the start of a file.
-pub const BYTE_ORDER_MARK: &str = "\u{feff}";
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,16 +11,18 @@
 
 use std::io::BufRead;
 
+use encoding_rs::Encoding;
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
-use quorate_common::text_file::BYTE_ORDER_MARK;
 
 /// Reads one line, without its newline. An unterminated line is treated as EOF.
+///
+/// A line is not decoded, because its keys and values are raw bytes.
 pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).map_err(|error| error.to_string())?;
-    if line.starts_with(BYTE_ORDER_MARK.as_bytes()) {
-        line.drain(..BYTE_ORDER_MARK.len());
+    if Encoding::for_bom(&line).is_some() {
+        return Err("the input has a byte-order mark: save it as UTF-8 without one".to_owned());
     }
     match line.pop() {
         Some(b'\n') => Ok(line),
@@ -100,9 +102,16 @@ mod tests {
     }
 
     #[test]
-    fn read_strips_byte_order_mark_and_requires_newline() {
-        let mut input = "\u{feff}one\n\ntwo".as_bytes();
-        assert_eq!(read(&mut input), Ok(b"one".to_vec()));
+    fn read_rejects_a_byte_order_mark() {
+        for mut input in ["\u{feff}\n".as_bytes(), b"\xff\xfeg\0\n\0", b"\xfe\xff\0g\0\n"] {
+            assert!(read(&mut input).unwrap_err().contains("byte-order mark"));
+        }
+    }
+
+    #[test]
+    fn read_keeps_raw_bytes_and_requires_newline() {
+        let mut input = &b"one \xff\xfe\n\ntwo"[..];
+        assert_eq!(read(&mut input), Ok(b"one \xff\xfe".to_vec()));
         assert_eq!(read(&mut input), Ok(Vec::new()));
         assert_eq!(read(&mut input), Err("EOF".to_owned()));
     }

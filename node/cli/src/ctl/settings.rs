@@ -15,7 +15,7 @@ use quorate_client::failure::{Exit, Failure};
 use quorate_client::settings::Settings as ClientSettings;
 use quorate_common::go::parse_duration;
 use quorate_common::tls::{Options, Pair};
-use quorate_common::to_stderr;
+use quorate_common::{text_file, to_stderr};
 
 use super::flags::{self, ParseError};
 use crate::output::Format;
@@ -163,17 +163,19 @@ impl Settings {
 }
 
 fn login(flags: &Global) -> Result<Option<Login>, Failure> {
-    // A token that was read from a file may end with a line break.
-    let token = flags.auth_jwt_token.trim_start_matches('\u{feff}').trim();
+    let invalid = |reason| Failure::new(Exit::Arguments, format!("--auth-jwt-token {reason}"));
+    let malformed = || invalid("must be one line of ASCII text");
+    // A token that was read from a file may have a byte-order mark and a line break.
+    let token = text_file::decode(flags.auth_jwt_token.as_bytes()).map_err(|_| malformed())?;
+    let token = token.trim();
     let (user, password) = (&flags.user, &flags.password);
     if token.is_empty() {
         return Ok(Login::new(user, password));
     }
-    let invalid = |reason| Failure::new(Exit::Arguments, format!("--auth-jwt-token {reason}"));
     if !user.is_empty() || !password.is_empty() {
         return Err(invalid("cannot be combined with --user or --password"));
     }
-    Login::of_token(token).map(Some).ok_or_else(|| invalid("must be one line of ASCII text"))
+    Login::of_token(token).map(Some).ok_or_else(malformed)
 }
 
 /// Returns a flag's value with any password or token removed.
@@ -323,7 +325,7 @@ mod tests {
 
     #[test]
     fn a_token_excludes_a_user_and_is_not_shown() {
-        let given = settings(&[], &[("ETCDCTL_AUTH_JWT_TOKEN", "secret\r\n")]).unwrap();
+        let given = settings(&[], &[("ETCDCTL_AUTH_JWT_TOKEN", "\u{feff}secret\r\n")]).unwrap();
         assert!(given.login.as_ref().is_some_and(|login| login.known().is_some()));
         assert!(!format!("{given:?}").contains("secret"));
         assert_eq!(redacted("auth_jwt_token", "secret"), "(hidden)");
