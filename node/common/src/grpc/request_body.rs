@@ -19,6 +19,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt};
 use http::{HeaderMap, HeaderName};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use prometheus::IntCounter;
 use quorate_core::api::Unavailable;
 use quorate_core::limits::{
     LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, Ticket, UploadTimer,
@@ -31,7 +32,6 @@ use super::framing::{Messages, PREFIX};
 use super::gzip;
 use super::protocol::status;
 use crate::clock::TICK;
-use crate::metrics::values::Counter;
 use crate::net::traffic::Flow;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -79,7 +79,7 @@ pub struct RequestBody {
     /// Whether the method accepts more than one message.
     takes_stream: bool,
     /// The metric for received messages.
-    counter: Option<Arc<Counter>>,
+    counter: Option<IntCounter>,
     share: Share,
     /// The maximum message size. Larger messages are not decoded, so they reserve no memory.
     limit: usize,
@@ -117,7 +117,7 @@ impl RequestBudget {
         body: Source,
         limit: usize,
         takes_stream: bool,
-        counter: Option<Arc<Counter>>,
+        counter: Option<IntCounter>,
     ) -> (RequestBody, Share) {
         let share = self.share();
         let body = match body {
@@ -278,7 +278,7 @@ impl RequestBody {
         let before = self.messages.count;
         let begun = self.messages.add(bytes);
         if let Some(counter) = &self.counter {
-            counter.add(self.messages.count - before);
+            counter.inc_by(self.messages.count - before);
         }
         // A second message would replace the reservation of the first, which is still in memory.
         if self.messages.count > 1 && !self.takes_stream {

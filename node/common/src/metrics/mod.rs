@@ -1,6 +1,8 @@
-//! Metric types, process metrics and the Prometheus text format.
+//! Metrics, in the types of the `prometheus` crate.
+//!
+//! Events are recorded in [groups](group), and current state is read during a [scrape].
 
 pub mod clients;
-pub mod exposition;
+pub mod group;
 pub mod process;
-pub mod values;
+pub mod scrape;

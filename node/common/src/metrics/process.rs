@@ -1,9 +1,12 @@
 //! Process metrics of members and proxies. Those from `/proc` are omitted on systems without it.
+//!
+//! The collector of the `prometheus` crate rounds CPU time to whole seconds, and lacks several of
+//! etcd's series.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::exposition::{Page, label};
+use super::scrape::Scrape;
 use crate::platform::procfs::{self, HERTZ, cpu, field, number_behind};
 use crate::{logging, version};
 
@@ -50,43 +53,43 @@ impl Process {
     }
 
     /// Adds the metrics to a scrape.
-    pub fn show(&self, page: &mut Page) {
+    pub fn export(&self, scrape: &mut Scrape) {
         let help = "Always 1; the label is the Quorate release.";
-        page.gauges("quorate_build_info", help, [(vec![label("version", version::OWN)], 1)]);
+        scrape.gauges("quorate_build_info", help, ["version"], [([version::OWN.to_owned()], 1)]);
         let help = "Log lines that were dropped because an output was blocked or failed.";
-        page.counter("quorate_log_lines_dropped_total", help, logging::outputs::dropped_lines());
+        scrape.counter("quorate_log_lines_dropped_total", help, logging::outputs::dropped_lines());
         if !procfs::EXISTS {
             return;
         }
         let cpu = self.cpu.as_secs_f64();
-        page.counter("process_cpu_seconds_total", "Process CPU time in seconds.", cpu);
-        page.gauge(
+        scrape.counter("process_cpu_seconds_total", "Process CPU time in seconds.", cpu);
+        scrape.gauge(
             "process_resident_memory_bytes",
             "Resident memory size in bytes.",
             self.resident,
         );
-        page.gauge(
+        scrape.gauge(
             "process_virtual_memory_bytes",
             "Virtual memory size in bytes.",
             self.virtual_memory,
         );
         let max = self.max_virtual_memory.map_or(-1, |max| i64::try_from(max).unwrap_or(-1));
         let help = "Virtual memory limit in bytes; -1 means unlimited.";
-        page.gauge("process_virtual_memory_max_bytes", help, max);
-        page.gauge("process_open_fds", "Number of open file descriptors.", self.open_files);
-        page.gauge("process_max_fds", "Maximum number of file descriptors.", self.max_files);
-        page.gauge("os_fd_used", "Number of open file descriptors.", self.open_files);
-        page.gauge("os_fd_limit", "Maximum number of file descriptors.", self.max_files);
+        scrape.gauge("process_virtual_memory_max_bytes", help, max);
+        scrape.gauge("process_open_fds", "Number of open file descriptors.", self.open_files);
+        scrape.gauge("process_max_fds", "Maximum number of file descriptors.", self.max_files);
+        scrape.gauge("os_fd_used", "Number of open file descriptors.", self.open_files);
+        scrape.gauge("os_fd_limit", "Maximum number of file descriptors.", self.max_files);
         if let count @ 1.. = ALLOCATIONS.load(Ordering::Relaxed) {
-            page.counter("quorate_process_allocations_total", "Heap allocations.", count);
+            scrape.counter("quorate_process_allocations_total", "Heap allocations.", count);
         }
         let help = "Process start time in seconds since the Unix epoch.";
-        page.gauge("process_start_time_seconds", help, self.start_seconds);
+        scrape.gauge("process_start_time_seconds", help, self.start_seconds);
         let [received, sent] = self.network;
         let help = "Bytes received by the network namespace of the process.";
-        page.counter("process_network_receive_bytes_total", help, received);
+        scrape.counter("process_network_receive_bytes_total", help, received);
         let help = "Bytes sent by the network namespace of the process.";
-        page.counter("process_network_transmit_bytes_total", help, sent);
+        scrape.counter("process_network_transmit_bytes_total", help, sent);
     }
 }
 

@@ -324,7 +324,7 @@ async fn accept(
                 }
                 // Closed at once, so that the client can try another member.
                 None => {
-                    settings.metrics.iter().for_each(|metrics| metrics.refused.add(1));
+                    settings.metrics.iter().for_each(|metrics| metrics.refused.inc());
                     drop(stream);
                 }
             },

@@ -100,7 +100,7 @@ impl Wire {
     }
 
     fn count_sent(&self, bytes: usize) -> usize {
-        self.metrics.iter().for_each(|metrics| metrics.sent.add(bytes as u64));
+        self.metrics.iter().for_each(|metrics| metrics.sent.inc_by(bytes as u64));
         bytes
     }
 }
@@ -149,7 +149,7 @@ impl AsyncRead for Wire {
         self.traffic.on_read(&buffer.filled()[before..], self.filter.is_http2());
         let read = buffer.filled().len() - before;
         if let Some(metrics) = self.metrics.as_ref().filter(|_| read > 0) {
-            metrics.received.add(read as u64);
+            metrics.received.inc_by(read as u64);
         }
         if read == 0 && buffer.remaining() > 0 && matches!(result, Poll::Ready(Ok(()))) {
             self.traffic.on_end_of_input();

@@ -66,8 +66,8 @@ impl HttpEndpoints {
                 }
             },
             "/proxy/metrics" => {
-                self.proxy.metrics.cached.set(self.proxy.cache().len() as u64);
-                with_type(StatusCode::OK, METRICS, self.proxy.metrics.render())
+                self.proxy.metrics.cached.set(self.proxy.cache().len() as i64);
+                with_type(StatusCode::OK, METRICS, super::metrics::render(&self.proxy.registry))
             }
             PROFILE if self.profiles => profile(request.uri().query().unwrap_or_default()).await,
             CMDLINE if self.profiles => cmdline(),

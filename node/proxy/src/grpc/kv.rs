@@ -136,7 +136,7 @@ impl Call<'_> {
         if is_cacheable {
             let cached = self.proxy.cache().get(&request, self.proxy.clock.now());
             let metrics = &self.proxy.metrics;
-            (if cached.is_some() { &metrics.hits } else { &metrics.misses }).add(1);
+            (if cached.is_some() { &metrics.hits } else { &metrics.misses }).inc();
             if let Some(cached) = cached {
                 return self.strip_namespace::<RangeResponse>(Response::new(cached.into()));
             }

@@ -27,6 +27,7 @@ pub use self::flags::{Config, GrpcProxyFlags, PING_INTERVAL, PING_TIMEOUT};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use prometheus::Registry;
 use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::request_body::RequestBudget;
 use quorate_common::net::connections::Connections;
@@ -66,6 +67,7 @@ pub struct Proxy {
     watches: WatchGroups,
     keep_alives: KeepAliveGroups,
     resolver: ResolverConfig,
+    registry: Registry,
     metrics: GrpcProxy,
     /// Becomes true at shutdown.
     stopped: signal::Receiver<bool>,
@@ -138,6 +140,7 @@ async fn serve(config: Config) -> Result<(), String> {
     let tls = config.tls.clone().map(Server::new).transpose()?.map(Arc::new);
     let clock = Clock::start();
     let (stop, stopped) = signal::channel(false);
+    let registry = Registry::new();
     let proxy = Arc::new(Proxy {
         upstream: Upstream::new(
             config.members.clone(),
@@ -151,7 +154,8 @@ async fn serve(config: Config) -> Result<(), String> {
         watches: WatchGroups::default(),
         keep_alives: KeepAliveGroups::default(),
         resolver: config.registered.clone(),
-        metrics: GrpcProxy::default(),
+        metrics: GrpcProxy::new(&registry, &[]),
+        registry,
         stopped: stopped.clone(),
         is_ordered: config.is_ordered,
         is_readonly: config.is_readonly,

@@ -308,14 +308,13 @@ impl Task {
                 }
             }
         }
-        self.proxy.metrics.events.add(deliveries.saturating_sub(1));
+        self.proxy.metrics.events.inc_by(deliveries.saturating_sub(1));
     }
 
     fn update_metrics(&mut self) {
         let counts = self.machine.counts();
         let coalesced = (counts.watches.saturating_sub(counts.watchers)) as u64;
         let before = std::mem::replace(&mut self.counted, coalesced);
-        self.proxy.metrics.watchers.add(coalesced);
-        self.proxy.metrics.watchers.sub(before);
+        self.proxy.metrics.watchers.add(coalesced as i64 - before as i64);
     }
 }

@@ -220,7 +220,7 @@ impl Space {
         let merged = self.tables.merge();
         self.defragmenting.send_modify(|count| *count -= 1);
         let (before, after) = merged?;
-        metrics.disk.defragmentations.observe(start.elapsed());
+        metrics.disk.defragmentations.observe(start.elapsed().as_secs_f64());
         let seconds = start.elapsed().as_secs_f32();
         tracing::info!(before, after, seconds, "defragmented the backend");
         Ok(())

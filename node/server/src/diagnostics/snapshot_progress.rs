@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_common::clock::TICK;
-use quorate_common::metrics::exposition::{Page, label};
+use quorate_common::metrics::scrape::Scrape;
 use quorate_core::startup::Download;
 use quorate_core::types::Ticks;
 
@@ -95,19 +95,20 @@ impl SnapshotProgress {
     }
 
     /// Exports the metrics of the snapshot in progress.
-    pub fn export(&self, page: &mut Page) {
+    pub fn export(&self, scrape: &mut Scrape) {
         let incoming = self.lock();
         let sample = |value: &dyn Fn(&Download) -> Option<u64>| {
             let incoming = incoming.as_ref()?;
-            Some((vec![label("From", &incoming.from)], value(&incoming.download)?))
+            Some(([incoming.from.to_string()], value(&incoming.download)?))
         };
         let help = "Bytes received so far of the incoming snapshot.";
         let bytes = sample(&|download| Some(download.bytes()));
-        page.gauges("quorate_network_snapshot_receive_bytes", help, bytes);
+        scrape.gauges("quorate_network_snapshot_receive_bytes", help, ["From"], bytes);
         let help = "Estimated total size in bytes of the incoming snapshot.";
-        page.gauges(
+        scrape.gauges(
             "quorate_network_snapshot_receive_expected_bytes",
             help,
+            ["From"],
             sample(&Download::total),
         );
     }

@@ -96,6 +96,6 @@ impl BackupStream {
 
 impl Drop for BackupStream {
     fn drop(&mut self) {
-        self.member.metrics.disk.backups.observe(self.begin.elapsed());
+        self.member.metrics.disk.backups.observe(self.begin.elapsed().as_secs_f64());
     }
 }

@@ -74,7 +74,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let start = Instant::now();
         match serve(&self.0, request, |_| RouterRequest::Hash).await? {
             RouterResponse::Hash(hash) => {
-                self.0.metrics.keys.hashes.observe(start.elapsed());
+                self.0.metrics.keys.hashes.observe(start.elapsed().as_secs_f64());
                 Ok(Response::new(hash))
             }
             other => unexpected("hash", &other),
@@ -88,7 +88,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let start = Instant::now();
         match serve(&self.0, request, |req| RouterRequest::HashKv(req.revision)).await? {
             RouterResponse::HashKv(hash) => {
-                self.0.metrics.keys.revision_hashes.observe(start.elapsed());
+                self.0.metrics.keys.revision_hashes.observe(start.elapsed().as_secs_f64());
                 Ok(Response::new(hash))
             }
             other => unexpected("keyspace hash", &other),

@@ -128,10 +128,10 @@ impl HttpEndpoints {
         let serializable = values(query, "serializable").any(|value| value == "true");
         let metrics = &self.member.metrics.server;
         let Some(reason) = self.health_problem(query, serializable).await else {
-            metrics.healthy.add(1);
+            metrics.healthy.inc();
             return text(StatusCode::OK, "{\"health\":\"true\",\"reason\":\"\"}");
         };
-        metrics.unhealthy.add(1);
+        metrics.unhealthy.inc();
         let body = serde_json::json!({ "health": "false", "reason": reason });
         with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{body}\n"))
     }

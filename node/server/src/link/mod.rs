@@ -35,6 +35,7 @@ type Links = BTreeMap<NodeId, Arc<Link>>;
 
 /// The links to the current peers.
 pub struct Peers {
+    own: NodeId,
     links: RwLock<Arc<Links>>,
     /// Opens connections to peers.
     pub dialer: Dialer,
@@ -55,11 +56,16 @@ pub struct Link {
 
 impl Peers {
     /// Creates a link for each member ID and its URLs.
-    pub fn new(members: impl IntoIterator<Item = (NodeId, Vec<String>)>, dialer: Dialer) -> Self {
+    pub fn new(
+        own: NodeId,
+        members: impl IntoIterator<Item = (NodeId, Vec<String>)>,
+        dialer: Dialer,
+    ) -> Self {
         let created = Instant::now();
-        let link = |(peer, urls)| (peer, Arc::new(Link::new(peer, urls, dialer.clone(), created)));
+        let link =
+            |(peer, urls)| (peer, Arc::new(Link::new(own, peer, urls, dialer.clone(), created)));
         let links = RwLock::new(Arc::new(members.into_iter().map(link).collect()));
-        Self { links, dialer, created }
+        Self { own, links, dialer, created }
     }
 
     /// Adds a peer or updates its URLs, and returns its link.
@@ -68,7 +74,7 @@ impl Peers {
             *link.urls.write().unwrap_or_else(PoisonError::into_inner) = urls;
             return link;
         }
-        let link = Arc::new(Link::new(peer, urls, self.dialer.clone(), self.created));
+        let link = Arc::new(Link::new(self.own, peer, urls, self.dialer.clone(), self.created));
         self.change(|links| links.insert(peer, Arc::clone(&link)));
         link
     }
@@ -116,14 +122,14 @@ impl Peers {
 }
 
 impl Link {
-    fn new(peer: NodeId, urls: Vec<String>, dialer: Dialer, created: Instant) -> Self {
+    fn new(own: NodeId, peer: NodeId, urls: Vec<String>, dialer: Dialer, created: Instant) -> Self {
         Self {
             peer,
             urls: RwLock::new(urls),
             outbound: Mutex::new(Outbound::new(dialer.election_timeout)),
             dialer,
             created,
-            metrics: PeerMetrics::default(),
+            metrics: PeerMetrics::new(own, peer),
         }
     }
 
@@ -140,7 +146,7 @@ impl Link {
     pub fn set_route(&self, route: Option<Route>) {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
         if outbound.route().is_some() && route.is_none() {
-            self.metrics.connections.lost.add(1);
+            self.metrics.connections.lost.inc();
         }
         outbound.set_route(route, now);
         outbound.send([], &self.metrics.sent, now);

@@ -54,9 +54,9 @@ impl Route {
         let Bundle { bytes, count, size } = std::mem::take(bundle);
         let is_sent = !bytes.is_empty() && self.writer.send(bytes).is_ok();
         if is_sent {
-            metrics.bytes.add(size as u64);
+            metrics.bytes.inc_by(size as u64);
         } else if count > 0 {
-            metrics.dropped.add(count);
+            metrics.dropped.inc_by(count);
         }
         is_sent
     }
@@ -100,13 +100,13 @@ impl Outbound {
         for envelope in envelopes {
             if has_channel && is_bulk(&envelope.message) {
                 if !self.channel.push(envelope, now) {
-                    metrics.dropped.add(1);
+                    metrics.dropped.inc();
                 }
                 continue;
             }
             self.channel.on_bypass(&envelope);
             let Some(route) = self.control_route(now) else {
-                metrics.dropped.add(1);
+                metrics.dropped.inc();
                 continue;
             };
             bundle.count += 1;

@@ -114,7 +114,7 @@ impl<'a> Calls<'a> {
     fn record_range(&self, stopwatch: &Stopwatch, is_ok: bool) {
         let read = stopwatch.time_in(RequestPhase::Store);
         if !read.is_zero() {
-            self.member.metrics.server.ranges.of(is_ok).observe(read);
+            self.member.metrics.latencies.observe_range(is_ok, read);
         }
     }
 

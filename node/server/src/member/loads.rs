@@ -5,10 +5,10 @@
 use std::mem;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use quorate_common::descriptors;
-use quorate_common::metrics::values::Counter;
 use quorate_core::api::Unavailable;
 use quorate_core::store::{CacheBypass, LoadQueue, Values};
 use tokio::sync::oneshot;
@@ -24,8 +24,8 @@ pub struct ValueLoader {
     queue: Arc<Mutex<Queue>>,
     bypass: CacheBypass,
     /// The values of responses that were in memory, and those that were loaded.
-    pub hits: Counter,
-    pub misses: Counter,
+    pub hits: AtomicU64,
+    pub misses: AtomicU64,
 }
 
 impl Default for ValueLoader {
@@ -36,8 +36,8 @@ impl Default for ValueLoader {
         Self {
             queue,
             bypass: CacheBypass::default(),
-            hits: Counter::default(),
-            misses: Counter::default(),
+            hits: AtomicU64::default(),
+            misses: AtomicU64::default(),
         }
     }
 }
@@ -64,7 +64,7 @@ impl ValueLoader {
 
     /// Loads a value that a slow client had to release, after all other loads.
     pub async fn load_again(&self, values: &mut Values) -> Result<(), Unavailable> {
-        self.misses.add(values.requested().count() as u64);
+        self.misses.fetch_add(values.requested().count() as u64, Ordering::Relaxed);
         let (reply, loaded) = oneshot::channel();
         if self.queue.lock().push_repeated((mem::take(values), reply)) {
             self.start_thread();
@@ -82,7 +82,7 @@ impl ValueLoader {
     pub fn count_hits(&self, values: &mut Values) {
         let hits = values.take_hits();
         if hits > 0 {
-            self.hits.add(hits.into());
+            self.hits.fetch_add(hits.into(), Ordering::Relaxed);
         }
     }
 

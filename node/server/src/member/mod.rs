@@ -333,7 +333,7 @@ impl Member {
 
     /// Loads the values that a client's read has requested, and offers them to the cache.
     pub async fn load_and_cache(&self, values: &mut Values) -> Result<(), Unavailable> {
-        self.loads.misses.add(values.requested().count() as u64);
+        self.loads.misses.fetch_add(values.requested().count() as u64, Ordering::Relaxed);
         self.loads.load(values).await?;
         self.loads.offer(values, || self.try_store_mut());
         Ok(())

@@ -6,27 +6,27 @@
 //!                \-----> dropped              the client disconnected or timed out
 //! ```
 //!
-//! A unary call costs two increments and one header lookup. As in etcd, its message counts are
-//! derived from how it started and finished. Latencies are measured only with
-//! `--metrics=extensive`.
+//! The counters of each method are looked up at startup, so a unary call costs five increments. As
+//! in etcd, its message counts follow from how it started and finished. Latencies are measured only
+//! with `--metrics=extensive`.
 //!
 //! Difference from etcd: a request that cannot be decoded is counted too.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderName};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
 use quorate_common::grpc::deadline::TIMEOUT;
 pub use quorate_common::grpc::deadline::timeout;
 use quorate_common::grpc::methods::{METHODS, Method};
-use quorate_common::metrics::exposition::{Labels, MetricType, Page, label};
-use quorate_common::metrics::values::{By, Counter, Label};
+use quorate_common::metric_group;
 use quorate_common::net::remote::VersionIndex;
 use quorate_core::api::read_timeout;
 use tonic::{Code, Status};
 
-use super::Metrics;
-use super::histogram::{self, Histogram};
+use super::{Metrics, buckets};
 
 /// The names of the gRPC status codes, by number.
 const CODES: [&str; 17] = [
@@ -74,34 +74,58 @@ const ENDLESS: [&str; 4] = [
     "/grpc.health.v1.Health/Watch",
 ];
 
-/// The counters of one method, aligned to avoid false sharing.
-#[derive(Debug, Default)]
-#[repr(align(64))]
+metric_group! {
+    /// The metrics of all methods.
+    pub struct Vectors {
+        /// RPCs started.
+        started: IntCounterVec = "grpc_server_started_total"
+            by ["grpc_method", "grpc_service", "grpc_type"],
+        /// RPCs completed, by status code.
+        handled: IntCounterVec = "grpc_server_handled_total"
+            by ["grpc_method", "grpc_service", "grpc_type", "grpc_code"],
+        /// gRPC messages received.
+        received: IntCounterVec = "grpc_server_msg_received_total"
+            by ["grpc_method", "grpc_service", "grpc_type"],
+        /// gRPC messages sent.
+        sent: IntCounterVec = "grpc_server_msg_sent_total"
+            by ["grpc_method", "grpc_service", "grpc_type"],
+        /// RPC latency in seconds.
+        times: HistogramVec = "grpc_server_handling_seconds"
+            by ["grpc_method", "grpc_service", "grpc_type"] in buckets::calls(),
+        /// Client requests, by reported API version.
+        by_version: IntCounterVec = "etcd_server_client_requests_total"
+            by ["client_api_version", "type"],
+        /// Client streams that failed with a receive error.
+        bad_streams: IntCounterVec = "etcd_network_server_stream_failures_total" by ["API", "Type"],
+    }
+}
+
+/// The metrics of one method.
+#[derive(Debug)]
 struct Counts {
-    started: Counter,
-    handled: [Counter; CODES.len()],
-    /// Stream messages. The counts for unary calls are derived.
-    received: Arc<Counter>,
-    sent: Counter,
+    started: IntCounter,
+    handled: [IntCounter; CODES.len()],
+    received: IntCounter,
+    sent: IntCounter,
+    /// The latency, if enabled.
+    time: Option<Histogram>,
 }
 
 /// All gRPC calls.
 #[derive(Debug)]
 pub struct Calls {
-    methods: [Counts; METHODS.len()],
-    /// The latency of each method, if enabled.
-    times: Option<Vec<Histogram<histogram::Calls>>>,
+    vectors: Vectors,
+    /// In the order of `METHODS`.
+    methods: Vec<Counts>,
     versions: [Version; MAX_VERSIONS],
-    /// Streams on which a client sent an invalid message.
-    bad_streams: By<StreamKind, Counter>,
 }
 
 /// The call counts for one reported client version.
 #[derive(Debug, Default)]
 struct Version {
     name: OnceLock<Box<str>>,
-    /// Unary calls and streams.
-    calls: [Counter; 2],
+    /// Unary calls and streams. Each is exported from its first call on.
+    calls: [OnceLock<IntCounter>; 2],
 }
 
 /// A kind of bidirectional stream.
@@ -138,16 +162,20 @@ impl Call {
     ) -> Option<Self> {
         let method = METHODS.iter().position(|method| method.path == path)?;
         let calls = &metrics.calls;
-        calls.methods[method].started.add(1);
+        let counts = &calls.methods[method];
+        counts.started.inc();
         let version = version.get_or_init(|| {
             let version = headers.get(&CLIENT_VERSION).and_then(|version| version.to_str().ok());
             calls.version(version.unwrap_or("unknown"))
         });
         let is_stream = METHODS[method].kind != UNARY;
-        calls.versions[version.0].calls[usize::from(is_stream)].add(1);
+        if !is_stream {
+            counts.received.inc();
+        }
+        calls.count_version(version, is_stream);
         let timeout = headers.get(&TIMEOUT).and_then(|timeout| Timeout::new(timeout.as_bytes()));
-        let timeout = timeout.map(|timeout| (metrics.clock.get(), timeout));
-        let begin = calls.times.is_some().then(Instant::now);
+        let timeout = timeout.map(|timeout| (metrics.clock.load(Relaxed), timeout));
+        let begin = counts.time.is_some().then(Instant::now);
         Some(Self { metrics: Arc::clone(metrics), method, begin, timeout, has_ended: false })
     }
 
@@ -166,14 +194,14 @@ impl Call {
         self.begin = self.begin.and_then(|_| Instant::now().checked_sub(elapsed));
     }
 
-    /// Returns the counter of messages received from the client.
-    pub fn received(&self) -> Arc<Counter> {
-        Arc::clone(&self.metrics.calls.methods[self.method].received)
+    /// Returns the counter of the messages that a stream receives from the client.
+    pub fn received(&self) -> IntCounter {
+        self.metrics.calls.methods[self.method].received.clone()
     }
 
     /// Counts messages sent to the client.
     pub fn sent(&self, messages: u64) {
-        self.metrics.calls.methods[self.method].sent.add(messages);
+        self.metrics.calls.methods[self.method].sent.inc_by(messages);
     }
 
     /// Finishes the call with the numeric status `code`.
@@ -183,16 +211,19 @@ impl Call {
 
     fn count_end(&mut self, code: usize) {
         self.has_ended = true;
-        let calls = &self.metrics.calls;
+        let counts = &self.metrics.calls.methods[self.method];
         let is_endless = || ENDLESS.contains(&METHODS[self.method].path);
         let code = match code {
             DEADLINE_EXCEEDED if self.timeout.is_some() && is_endless() => CANCELED,
             code if code < CODES.len() => code,
             _ => UNKNOWN,
         };
-        calls.methods[self.method].handled[code].add(1);
-        if let (Some(times), Some(begin)) = (&calls.times, self.begin) {
-            times[self.method].observe(begin.elapsed());
+        counts.handled[code].inc();
+        if code == OK && !self.is_stream() {
+            counts.sent.inc();
+        }
+        if let (Some(time), Some(begin)) = (&counts.time, self.begin) {
+            time.observe(begin.elapsed().as_secs_f64());
         }
     }
 }
@@ -200,7 +231,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if !self.has_ended {
-            let time = |begin: u64| self.metrics.clock.get() - begin + GRACE;
+            let time = |begin: u64| self.metrics.clock.load(Relaxed) - begin + GRACE;
             let is_late = self.timeout.is_some_and(|(begin, timeout)| {
                 timeout.milliseconds().is_some_and(|timeout| time(begin) >= timeout)
             });
@@ -227,16 +258,36 @@ impl Timeout {
     }
 }
 
+impl Counts {
+    fn new(vectors: &Vectors, method: &Method, is_timed: bool) -> Self {
+        let labels @ [name, service, kind] = method.labels();
+        let handled = |code| vectors.handled.with_label_values(&[name, service, kind, code]);
+        Self {
+            started: vectors.started.with_label_values(&labels),
+            handled: CODES.map(handled),
+            received: vectors.received.with_label_values(&labels),
+            sent: vectors.sent.with_label_values(&labels),
+            time: is_timed.then(|| vectors.times.with_label_values(&labels)),
+        }
+    }
+}
+
 impl Calls {
     /// Creates zeroed counters. `is_timed` enables latency histograms.
-    pub fn new(is_timed: bool) -> Self {
-        let times = || METHODS.iter().map(|_| Histogram::default()).collect();
-        Self {
-            methods: std::array::from_fn(|_| Counts::default()),
-            times: is_timed.then(times),
-            versions: std::array::from_fn(|_| Version::default()),
-            bad_streams: By::default(),
-        }
+    pub fn new(registry: &Registry, is_timed: bool) -> Self {
+        let vectors = Vectors::new(registry, &[]);
+        let methods = METHODS.iter().map(|it| Counts::new(&vectors, it, is_timed)).collect();
+        Self { vectors, methods, versions: Default::default() }
+    }
+
+    fn count_version(&self, index: &VersionIndex, is_stream: bool) {
+        let version = &self.versions[index.0];
+        let counter = version.calls[usize::from(is_stream)].get_or_init(|| {
+            let name = version.name.get().expect("a slot is named before its index is returned");
+            let kind = if is_stream { "stream" } else { "unary" };
+            self.vectors.by_version.with_label_values(&[&**name, kind])
+        });
+        counter.inc();
     }
 
     /// Returns the slot for a client version. The last slot, `other`, is shared by overlong
@@ -258,90 +309,18 @@ impl Calls {
     /// disconnected.
     pub fn count_bad_stream(&self, kind: StreamKind, status: &Status) {
         if matches!(status.code(), Code::Internal | Code::OutOfRange) {
-            self.bad_streams.of(kind).add(1);
+            let api = match kind {
+                StreamKind::KeepAlive => "lease-keepalive",
+                StreamKind::Watch => "watch",
+            };
+            self.vectors.bad_streams.with_label_values(&[api, "receive"]).inc();
         }
-    }
-
-    /// Exports these metrics.
-    pub fn export(&self, page: &mut Page) {
-        let received = |method: &Method, counts: &Counts| match method.kind {
-            UNARY => counts.started.get(),
-            _ => counts.received.get(),
-        };
-        let sent = |method: &Method, counts: &Counts| match method.kind {
-            UNARY => counts.handled[OK].get(),
-            _ => counts.sent.get(),
-        };
-        self.export_counter(page, "started", "RPCs started.", |_, counts| counts.started.get());
-        self.export_counter(page, "msg_received", "gRPC messages received.", received);
-        self.export_counter(page, "msg_sent", "gRPC messages sent.", sent);
-        page.head(
-            "grpc_server_handled_total",
-            MetricType::COUNTER,
-            "RPCs completed, by status code.",
-        );
-        for (method, counts) in METHODS.iter().zip(&self.methods) {
-            for (code, handled) in CODES.iter().zip(&counts.handled) {
-                let labels = [vec![label("grpc_code", code)], method.labels()].concat();
-                page.sample(labels, handled.get());
-            }
-        }
-        if let Some(times) = &self.times {
-            let each = METHODS.iter().map(Method::labels).zip(times);
-            page.counted("grpc_server_handling_seconds", "RPC latency in seconds.", each);
-        }
-        self.export_versions(page);
-        let name = "etcd_network_server_stream_failures_total";
-        let help = "Client streams that failed with a receive error.";
-        page.counted(name, help, std::iter::once((Labels::new(), &self.bad_streams)));
-    }
-
-    /// Exports one counter per method, including zeros.
-    fn export_counter(
-        &self,
-        page: &mut Page,
-        name: &str,
-        help: &str,
-        number: impl Fn(&Method, &Counts) -> u64,
-    ) {
-        let name = format!("grpc_server_{name}_total");
-        page.head(&name, MetricType::COUNTER, help);
-        for (method, counts) in METHODS.iter().zip(&self.methods) {
-            page.sample(method.labels(), number(method, counts));
-        }
-    }
-
-    fn export_versions(&self, page: &mut Page) {
-        let name = "etcd_server_client_requests_total";
-        let known = |version: &Version| {
-            Some((version.name.get()?.clone(), version.calls.each_ref().map(Counter::get)))
-        };
-        let known: Vec<_> = self.versions.iter().filter_map(known).collect();
-        page.head(name, MetricType::COUNTER, "Client requests, by reported API version.");
-        for (version, calls) in known {
-            for (kind, count) in ["unary", "stream"].iter().zip(calls).filter(|(_, n)| *n > 0) {
-                let labels = vec![label("client_api_version", &version), label("type", kind)];
-                page.sample(labels, count);
-            }
-        }
-    }
-}
-
-impl Label for StreamKind {
-    const COUNT: usize = 2;
-
-    fn place(self) -> usize {
-        self as usize
-    }
-
-    fn labels(slot: usize) -> Labels {
-        let api = ["lease-keepalive", "watch"][slot];
-        vec![label("API", api), label("Type", "receive")]
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_common::metrics::scrape::Scrape;
     use quorate_reached::fuzz::Fuzz;
 
     use super::*;
@@ -360,17 +339,18 @@ mod tests {
 
     #[test]
     fn excess_client_versions_share_one_label() {
-        let calls = Calls::new(false);
+        let registry = Registry::new();
+        let calls = Calls::new(&registry, false);
         let versions = (0..100).map(|n| n.to_string()).chain(["3".to_owned()]);
         for version in ["9".repeat(65)].into_iter().chain(versions) {
-            calls.versions[calls.version(&version).0].calls[0].add(1);
+            calls.count_version(&calls.version(&version), false);
         }
-        let mut page = Page::default();
-        calls.export_versions(&mut page);
-        let page = page.into_text();
-        assert!(page.contains("{client_api_version=\"3\",type=\"unary\"} 2\n"), "{page}");
-        assert!(page.contains("{client_api_version=\"other\",type=\"unary\"} 70\n"), "{page}");
-        assert!(!page.contains("999"), "{page}");
+        let mut scrape = Scrape::default();
+        scrape.gather(&registry);
+        let scrape = scrape.encode();
+        assert!(scrape.contains("{client_api_version=\"3\",type=\"unary\"} 2\n"), "{scrape}");
+        assert!(scrape.contains("{client_api_version=\"other\",type=\"unary\"} 70\n"), "{scrape}");
+        assert!(!scrape.contains("999"), "{scrape}");
     }
 
     #[test]

@@ -1,56 +1,42 @@
-//! Metrics of consensus, apply and health checks.
+//! Metrics of consensus and health checks.
 
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use quorate_common::metric_group;
-use quorate_common::metrics::exposition::{Labels, MetricType, Page, label};
-use quorate_common::metrics::values::{By, Counter, Gauge, Label, Metric};
 use quorate_core::api::Refusal;
 use quorate_core::request::RequestOutcome;
-use quorate_core::store::Operation;
-
-use super::histogram::{Histogram, Memory};
 
 /// The latency above which a ReadIndex request is slow. etcd retries it after this time.
 const SLOW_READ: Duration = Duration::from_millis(500);
 
 metric_group! {
-    /// Consensus, apply and health check metrics.
+    /// Consensus and health check metrics.
     pub struct Server {
         /// Proposals that failed without an apply result.
-        failed_proposals: Counter = "etcd_server_proposals_failed_total",
+        failed_proposals: IntCounter = "etcd_server_proposals_failed_total",
         /// Failed read index requests.
-        failed_reads: Counter = "etcd_server_read_indexes_failed_total",
+        failed_reads: IntCounter = "etcd_server_read_indexes_failed_total",
         /// Read index requests that took more than 500 ms.
-        slow_reads: Counter = "etcd_server_slow_read_indexes_total",
+        slow_reads: IntCounter = "etcd_server_slow_read_indexes_total",
         /// Heartbeats that this member sent too late as the leader.
-        late_heartbeats: Counter = "etcd_server_heartbeat_send_failures_total",
-        /// Latency of applying a Raft entry.
-        applies: By<Op, By<Outcome, Histogram<Memory>>> =
-            "etcd_server_apply_duration_seconds",
-        /// Latency of reading a range from the keyspace.
-        ranges: By<bool, Histogram<Memory>> = "etcd_server_range_duration_seconds",
+        late_heartbeats: IntCounter = "etcd_server_heartbeat_send_failures_total",
         /// 1 while a received snapshot is being installed.
-        installing: Gauge = "etcd_server_snapshot_apply_in_progress_total",
+        installing: IntGauge = "etcd_server_snapshot_apply_in_progress_total",
         /// Learners that this member promoted as the leader.
-        promotions: Counter = "etcd_server_learner_promote_successes",
+        promotions: IntCounter = "etcd_server_learner_promote_successes",
         /// Learner promotions that this member rejected as the leader, by reason.
-        refused_promotions: By<NotPromoted, Counter> = "etcd_server_learner_promote_failures",
+        refused_promotions: IntCounterVec = "etcd_server_learner_promote_failures" by ["Reason"],
         /// Successful /health checks.
-        healthy: Counter = "etcd_server_health_success",
+        healthy: IntCounter = "etcd_server_health_success",
         /// Failed /health checks.
-        unhealthy: Counter = "etcd_server_health_failures",
+        unhealthy: IntCounter = "etcd_server_health_failures",
         /// Latest result of each /livez and /readyz check: 1 for success, 0 for failure.
-        checks: By<HealthCheck, LastResult> = "etcd_server_healthcheck",
+        checks: IntGaugeVec = "etcd_server_healthcheck" by ["name", "type"],
         /// Checks of /livez and /readyz, by result.
-        checked: By<HealthCheck, By<CheckStatus, Counter>> = "etcd_server_healthchecks_total",
+        checked: IntCounterVec = "etcd_server_healthchecks_total" by ["name", "type", "status"],
     }
 }
-
-/// The label for whether an entry was applied successfully. It also adds the API `version` label.
-#[derive(Clone, Copy, Debug)]
-pub struct Outcome(pub bool);
 
 /// The kind of a request to consensus.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,18 +49,6 @@ pub enum RequestKind {
     Other,
 }
 
-/// Why a learner was not promoted.
-#[derive(Clone, Copy, Debug)]
-pub struct NotPromoted(Refusal);
-
-/// Every possible reason (CL-9).
-const NOT_PROMOTED: [Refusal; 4] = [
-    Refusal::MemberNotFound,
-    Refusal::NotLearner,
-    Refusal::LearnerNotReady,
-    Refusal::NotEnoughStarted,
-];
-
 /// The labels of a health check.
 #[derive(Clone, Copy, Debug)]
 pub struct HealthCheck {
@@ -82,14 +56,6 @@ pub struct HealthCheck {
     /// Whether the endpoint was `/readyz` rather than `/livez`.
     pub is_readyz: bool,
 }
-
-/// The result of a check.
-#[derive(Clone, Copy, Debug)]
-pub struct CheckStatus(bool);
-
-/// The latest result of a check: 0 for none yet, 1 for failure, 2 for success.
-#[derive(Debug, Default)]
-pub struct LastResult(AtomicU8);
 
 /// Tracks a request that is waiting for consensus. As in etcd, an abandoned proposal has failed.
 pub struct InFlight<'a> {
@@ -104,10 +70,10 @@ impl InFlight<'_> {
     pub fn finish(mut self, result: &RequestOutcome, time: Duration) {
         self.has_failed = matches!(result, RequestOutcome::Failed(_));
         if self.kind == RequestKind::Read && self.has_failed {
-            self.server.failed_reads.add(1);
+            self.server.failed_reads.inc();
         }
         if self.kind == RequestKind::Read && time > SLOW_READ {
-            self.server.slow_reads.add(1);
+            self.server.slow_reads.inc();
         }
     }
 }
@@ -115,7 +81,7 @@ impl InFlight<'_> {
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         if self.kind == RequestKind::Proposal && self.has_failed {
-            self.server.failed_proposals.add(1);
+            self.server.failed_proposals.inc();
         }
     }
 }
@@ -129,93 +95,18 @@ impl Server {
     /// Counts the result of a learner promotion, on the leader.
     pub fn count_promotion(&self, done: Result<(), Refusal>) {
         match done {
-            Ok(()) => self.promotions.add(1),
-            Err(reason) => self.refused_promotions.of(NotPromoted(reason)).add(1),
+            Ok(()) => self.promotions.inc(),
+            Err(reason) => self.refused_promotions.with_label_values(&[reason.status().1]).inc(),
         }
     }
 
     /// Counts the result of a health check.
     pub fn count_check(&self, check: HealthCheck, is_ok: bool) {
-        self.checks.of(check).0.store(1 + u8::from(is_ok), Ordering::Relaxed);
-        self.checked.of(check).of(CheckStatus(is_ok)).add(1);
-    }
-}
-
-/// The `op` label.
-#[derive(Clone, Copy, Debug)]
-pub struct Op(pub Operation);
-
-impl Label for Op {
-    const COUNT: usize = Operation::ALL.len();
-
-    fn place(self) -> usize {
-        self.0 as usize
-    }
-
-    fn labels(index: usize) -> Labels {
-        vec![label("op", format_args!("{:?}", Operation::ALL[index]))]
-    }
-}
-
-impl Label for Outcome {
-    const COUNT: usize = 2;
-
-    fn place(self) -> usize {
-        self.0.place()
-    }
-
-    fn labels(index: usize) -> Labels {
-        [bool::labels(index), vec![label("version", "v3")]].concat()
-    }
-}
-
-impl Label for NotPromoted {
-    const COUNT: usize = NOT_PROMOTED.len();
-
-    fn place(self) -> usize {
-        let index = NOT_PROMOTED.iter().position(|reason| *reason == self.0);
-        index.unwrap_or_else(|| unreachable!("{:?} is not a promotion error", self.0))
-    }
-
-    fn labels(index: usize) -> Labels {
-        vec![label("Reason", NOT_PROMOTED[index].status().1)]
-    }
-}
-
-impl Label for HealthCheck {
-    const COUNT: usize = 2 * READY.len();
-
-    fn place(self) -> usize {
-        2 * self.check as usize + usize::from(self.is_readyz)
-    }
-
-    fn labels(index: usize) -> Labels {
-        let page = if index % 2 == 1 { "readyz" } else { "livez" };
-        vec![label("name", READY[index / 2].name()), label("type", page)]
-    }
-}
-
-impl Label for CheckStatus {
-    const COUNT: usize = 2;
-
-    fn place(self) -> usize {
-        usize::from(self.0)
-    }
-
-    fn labels(index: usize) -> Labels {
-        vec![label("status", if index == 1 { "success" } else { "error" })]
-    }
-}
-
-impl Metric for LastResult {
-    const KIND: MetricType = MetricType::GAUGE;
-
-    fn is_untouched(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == 0
-    }
-
-    fn show(&self, labels: Labels, page: &mut Page) {
-        page.sample(labels, self.0.load(Ordering::Relaxed).saturating_sub(1));
+        let (name, endpoint) =
+            (check.check.name(), if check.is_readyz { "readyz" } else { "livez" });
+        self.checks.with_label_values(&[name, endpoint]).set(is_ok.into());
+        let status = if is_ok { "success" } else { "error" };
+        self.checked.with_label_values(&[name, endpoint, status]).inc();
     }
 }
 

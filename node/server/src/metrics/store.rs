@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use prometheus::{Histogram, IntCounter, IntGauge};
 use quorate_common::metric_group;
-use quorate_common::metrics::exposition::{Page, label};
-use quorate_common::metrics::values::{Counter, Gauge, Total};
+use quorate_common::metrics::scrape::Scrape;
 use quorate_core::api::Response;
 use quorate_core::api::etcdserverpb::response_op::Response as Operation;
 use quorate_core::api::etcdserverpb::{AlarmMember, ResponseOp, TxnResponse};
@@ -14,38 +14,38 @@ use quorate_core::router::Response as RouterResponse;
 use quorate_core::store::{Fact, alarm_name};
 use quorate_core::types::NodeId;
 
-use super::histogram::{Compactions, Hashes, Histogram, IndexPauses, Pauses, Ttls};
+use super::buckets;
 
 metric_group! {
     /// Metrics of key operations and compaction.
     pub struct KeySpace {
         /// Puts applied.
-        puts: Counter = "etcd_mvcc_put_total",
+        puts: IntCounter = "etcd_mvcc_put_total",
         /// Deletes applied, with or without a key to delete.
-        deletes: Counter = "etcd_mvcc_delete_total",
+        deletes: IntCounter = "etcd_mvcc_delete_total",
         /// Ranges served.
-        ranges: Counter = "etcd_mvcc_range_total",
+        ranges: IntCounter = "etcd_mvcc_range_total",
         /// Transactions of more than one operation.
-        txns: Counter = "etcd_mvcc_txn_total",
+        txns: IntCounter = "etcd_mvcc_txn_total",
         /// Bytes of the keys and values that were put.
-        put_bytes: Total = "etcd_debugging_mvcc_total_put_size_in_bytes",
+        put_bytes: IntGauge = "etcd_debugging_mvcc_total_put_size_in_bytes",
         /// Key revisions removed by compaction.
-        removed: Counter = "etcd_debugging_mvcc_db_compaction_keys_total",
+        removed: IntCounter = "etcd_debugging_mvcc_db_compaction_keys_total",
         /// Unix time at which the last compaction finished.
-        last_compaction: Gauge = "etcd_debugging_mvcc_db_compaction_last",
+        last_compaction: IntGauge = "etcd_debugging_mvcc_db_compaction_last",
         /// Time for which a compaction batch locks the keyspace, in milliseconds.
-        pauses: Histogram<Pauses> =
-            "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
+        pauses: Histogram = "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds"
+            in buckets::pauses(),
         /// Time for which a compaction batch locks the key index, in milliseconds.
-        index_pauses: Histogram<IndexPauses> =
-            "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
+        index_pauses: Histogram = "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds"
+            in buckets::index_pauses(),
         /// Total duration of a compaction, in milliseconds.
-        compactions: Histogram<Compactions> =
-            "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
+        compactions: Histogram = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds"
+            in buckets::compactions(),
         /// Latency of hashing all stored data.
-        hashes: Histogram<Hashes> = "etcd_mvcc_hash_duration_seconds",
+        hashes: Histogram = "etcd_mvcc_hash_duration_seconds" in buckets::hashes(),
         /// Latency of hashing the keyspace up to a revision.
-        revision_hashes: Histogram<Hashes> = "etcd_mvcc_hash_rev_duration_seconds",
+        revision_hashes: Histogram = "etcd_mvcc_hash_rev_duration_seconds" in buckets::hashes(),
     }
 }
 
@@ -53,11 +53,11 @@ metric_group! {
     /// Lease metrics. Consensus counts renewals and expiries itself.
     pub struct Leases {
         /// Leases granted.
-        granted: Counter = "etcd_debugging_lease_granted_total",
+        granted: IntCounter = "etcd_debugging_lease_granted_total",
         /// Leases that were revoked or have expired.
-        revoked: Counter = "etcd_debugging_lease_revoked_total",
+        revoked: IntCounter = "etcd_debugging_lease_revoked_total",
         /// TTLs of the granted leases, in seconds.
-        ttls: Histogram<Ttls> = "etcd_debugging_lease_ttl_total",
+        ttls: Histogram = "etcd_debugging_lease_ttl_total" in buckets::ttls(),
     }
 }
 
@@ -65,8 +65,8 @@ impl KeySpace {
     /// Counts what an applied command did.
     pub fn count_applied(&self, response: &Response) {
         match response {
-            Response::Put(_) => self.puts.add(1),
-            Response::DeleteRange(_) => self.deletes.add(1),
+            Response::Put(_) => self.puts.inc(),
+            Response::DeleteRange(_) => self.deletes.inc(),
             Response::Txn(done) => self.count_txn(done),
             Response::Compact(_)
             | Response::LeaseGrant(_)
@@ -84,10 +84,10 @@ impl KeySpace {
     /// Counts the operations of a read.
     pub fn count_read(&self, response: &RouterResponse) {
         match response {
-            RouterResponse::Range(_) => self.ranges.add(1),
+            RouterResponse::Range(_) => self.ranges.inc(),
             RouterResponse::Txn(found) => {
-                self.ranges.add(found.ranges() as u64);
-                self.txns.add(u64::from(found.ranges() > 1));
+                self.ranges.inc_by(found.ranges() as u64);
+                self.txns.inc_by(u64::from(found.ranges() > 1));
             }
             RouterResponse::Applied(_)
             | RouterResponse::KeepAlive(_)
@@ -114,29 +114,29 @@ impl KeySpace {
     /// Counts the keys that were deleted with a lease. As with etcd, each is a delete, and several
     /// of them are a transaction.
     pub fn count_released(&self, keys: usize) {
-        self.deletes.add(keys as u64);
-        self.txns.add(u64::from(keys > 1));
+        self.deletes.inc_by(keys as u64);
+        self.txns.inc_by(u64::from(keys > 1));
     }
 
     /// Counts a step of removing history. On the last step, `compaction` is when the removal
     /// started.
     pub fn count_sweep(&self, removed: usize, pause: Duration, compaction: Option<Instant>) {
-        self.removed.add(removed as u64);
+        self.removed.inc_by(removed as u64);
         if let Some(begin) = compaction {
-            self.compactions.observe(begin.elapsed());
+            self.compactions.observe(milliseconds(begin.elapsed()));
             let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-            self.last_compaction.set(now.map_or(0, |now| now.as_secs()));
+            self.last_compaction.set(now.map_or(0, |now| now.as_secs() as i64));
         }
         if removed > 0 {
-            self.pauses.observe(pause);
-            self.index_pauses.observe(pause);
+            self.pauses.observe(milliseconds(pause));
+            self.index_pauses.observe(milliseconds(pause));
         }
     }
 
     /// Counts a transaction and its operations, including nested ones.
     fn count_txn(&self, txn: &TxnResponse) {
         if self.count_operations(txn) > 1 {
-            self.txns.add(1);
+            self.txns.inc();
         }
     }
 
@@ -144,15 +144,15 @@ impl KeySpace {
         let count = |operation: &ResponseOp| match &operation.response {
             Some(Operation::ResponseTxn(nested)) => self.count_operations(nested),
             Some(Operation::ResponseRange(_)) => {
-                self.ranges.add(1);
+                self.ranges.inc();
                 1
             }
             Some(Operation::ResponsePut(_)) => {
-                self.puts.add(1);
+                self.puts.inc();
                 1
             }
             Some(Operation::ResponseDeleteRange(_)) => {
-                self.deletes.add(1);
+                self.deletes.inc();
                 1
             }
             None => 0,
@@ -161,15 +161,19 @@ impl KeySpace {
     }
 }
 
+fn milliseconds(time: Duration) -> f64 {
+    time.as_secs_f64() * 1000.0
+}
+
 impl Leases {
     /// Counts a lease grant, revocation or expiry.
     pub fn count(&self, fact: &Fact) {
         match fact {
             Fact::LeaseGranted(_, span) => {
-                self.granted.add(1);
-                self.ttls.count(span.ttl.0.unsigned_abs());
+                self.granted.inc();
+                self.ttls.observe(span.ttl.0.unsigned_abs() as f64);
             }
-            Fact::LeaseRevoked(_) | Fact::LeaseExpired(_) => self.revoked.add(1),
+            Fact::LeaseRevoked(_) | Fact::LeaseExpired(_) => self.revoked.inc(),
             Fact::LeaseRemaining(..)
             | Fact::Restored
             | Fact::MemberListed(..)
@@ -196,17 +200,22 @@ impl RaisedAlarms {
         known.extend(alarms.iter().map(alarm_key));
     }
 
-    pub fn export(&self, now: &[AlarmMember], page: &mut Page) {
+    pub fn export(&self, now: &[AlarmMember], scrape: &mut Scrape) {
         self.record(now);
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now: BTreeSet<_> = now.iter().map(alarm_key).collect();
         let value = |alarm: &(u64, i32)| {
             let (member, kind) = (NodeId(alarm.0), alarm_name(alarm.1));
-            let labels = vec![label("alarm_type", kind), label("server_id", member)];
+            let labels = [kind.to_string(), member.to_string()];
             (labels, u8::from(now.contains(alarm)))
         };
         let help = "1 for each active alarm, 0 for each cleared alarm.";
-        page.gauges("etcd_debugging_server_alarms", help, known.iter().map(value));
+        scrape.gauges(
+            "etcd_debugging_server_alarms",
+            help,
+            ["alarm_type", "server_id"],
+            known.iter().map(value),
+        );
     }
 }
 

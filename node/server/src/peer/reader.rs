@@ -63,14 +63,14 @@ impl<'a> Reader<'a> {
             Err(Disconnect::Broken(error)) => describe(&error),
             Err(Disconnect::Invalid(violation)) => self.reject(violation),
             Err(Disconnect::Corrupted) => {
-                self.link.metrics.received.checksum_failures.add(1);
+                self.link.metrics.received.checksum_failures.inc();
                 self.reject(FrameError::Checksum.to_string())
             }
         }
     }
 
     fn reject(&self, violation: String) -> String {
-        self.link.metrics.received.dropped.add(1);
+        self.link.metrics.received.dropped.inc();
         let name = self.member.names.get(self.link.peer);
         tracing::warn!(peer = %self.link.peer, name, "closed a peer stream: {violation}");
         // This is only for the peer's log output, so it may be dropped.
@@ -114,11 +114,11 @@ impl<'a> Reader<'a> {
             let result = self.frames.each(|frame| {
                 match frame {
                     Frame::Envelope(bytes) => {
-                        metrics.bytes.add(bytes.len() as u64);
+                        metrics.bytes.inc_by(bytes.len() as u64);
                         envelopes.push(decode(bytes, peer, own)?);
                     }
                     Frame::Bulk(BulkFrame::Fragment(fragment)) => {
-                        metrics.bytes.add(fragment.bytes.len() as u64);
+                        metrics.bytes.inc_by(fragment.bytes.len() as u64);
                         if let Some(bytes) = self.link.on_fragment(*process, fragment)? {
                             envelopes.push(decode(&bytes, peer, own)?);
                         }
@@ -133,7 +133,7 @@ impl<'a> Reader<'a> {
                         let _ = writer.send(framing.probe(Probe::Pong(time)));
                     }
                     Frame::Probe(Probe::Pong(time)) => {
-                        sent.round_trips.count(age(time));
+                        sent.round_trips.observe(Duration::from_nanos(age(time)).as_secs_f64());
                         if !framing.has_fragments() {
                             self.link.on_round_trip(Duration::from_nanos(age(time)));
                         }
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
                 Ok::<_, Disconnect>(())
             });
             // The channel does not deliver the messages before an invalid frame again.
-            metrics.dropped.add(self.member.receive(peer, &mut envelopes) as u64);
+            metrics.dropped.inc_by(self.member.receive(peer, &mut envelopes) as u64);
             result?;
             received = self.frames.read(stream).await?;
             if received == 0 {

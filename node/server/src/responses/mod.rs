@@ -14,13 +14,13 @@ mod ticket;
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_common::clock::TICK;
 use quorate_common::logging::throttle::Throttle;
-use quorate_common::metrics::values::Counter;
 use quorate_common::net::remote::Remote;
 use quorate_common::net::traffic::Flow;
 use quorate_core::limits::SendProgress;
@@ -50,7 +50,7 @@ pub struct Responses {
     /// The value of `--response-memory-bytes`.
     pub capacity: usize,
     /// The responses that were canceled because their client had stalled.
-    pub canceled: Counter,
+    pub canceled: AtomicU64,
     log: Throttle,
     created: Instant,
     has_earlier_deadline: Notify,
@@ -103,7 +103,7 @@ impl Responses {
         Arc::new(Self {
             state: Mutex::new(State { memory, entries: HashMap::new(), deadline: None }),
             capacity,
-            canceled: Counter::default(),
+            canceled: AtomicU64::default(),
             log: Throttle::default(),
             created: Instant::now(),
             has_earlier_deadline: Notify::new(),
@@ -228,7 +228,7 @@ impl Responses {
         for (action, waker, body, address) in due {
             if action == ResponseAction::Cancel {
                 body.inspect(|body| body.cancel());
-                self.canceled.add(1);
+                self.canceled.fetch_add(1, Ordering::Relaxed);
                 self.warn(address, "canceled a response, because others wait for its memory");
             } else if action == ResponseAction::Unpin && body.is_some_and(|body| body.unpin()) {
                 self.warn(address, "stopped keeping compacted history for a response");

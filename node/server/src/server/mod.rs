@@ -131,7 +131,7 @@ fn serve(
     let security =
         security.complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))?;
     let dialer = Dialer::new(config, security.to_members.clone());
-    let peers = Arc::new(Peers::new(others, dialer));
+    let peers = Arc::new(Peers::new(own, others, dialer));
     let voters = state.started.voters.clone().map(|voters| {
         let (sender, voters) = watch::channel(voters);
         let cluster = state.started.wal.identity.cluster;

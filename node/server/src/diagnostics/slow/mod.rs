@@ -15,13 +15,13 @@ mod summary;
 
 use std::cell::Cell;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
 use prost::Message;
 use quorate_common::logging::format_timestamp;
-use quorate_common::metrics::values::Counter;
 use quorate_core::api::etcdserverpb::ResponseHeader;
 use quorate_core::api::wire::Command;
 use quorate_core::api::{Failure, METHODS, Method, Response as Applied};
@@ -64,7 +64,7 @@ pub struct Thresholds {
 pub struct SlowLog {
     thresholds: Thresholds,
     /// The number of slow applies and reads.
-    pub applies: Counter,
+    pub applies: AtomicU64,
     apply_limiter: RateLimiter,
     request_limiter: RateLimiter,
 }
@@ -134,7 +134,7 @@ impl SlowLog {
     pub fn new(thresholds: Thresholds) -> Self {
         Self {
             thresholds,
-            applies: Counter::default(),
+            applies: AtomicU64::default(),
             apply_limiter: RateLimiter::default(),
             request_limiter: RateLimiter::default(),
         }
@@ -150,7 +150,7 @@ impl SlowLog {
     /// Logs the slow entries of a batch. Call it after unlocking the store.
     pub fn log_slow_entries(&self, clock: &mut ApplyClock) {
         for (entry, took) in clock.slow.drain(..) {
-            self.applies.add(1);
+            self.applies.fetch_add(1, Ordering::Relaxed);
             let Some(suppressed) = self.apply_limiter.admit(Instant::now()) else { continue };
             let command = Command::decode(entry.command).unwrap_or_default();
             let summary = command.action.as_ref().map(Summary::of_command);
@@ -180,7 +180,7 @@ impl SlowLog {
             _ => report.ranges.map(|_| "read-only txn "),
         };
         if let Some(prefix) = prefix.filter(|_| took > self.thresholds.apply) {
-            self.applies.add(1);
+            self.applies.fetch_add(1, Ordering::Relaxed);
             self.warn_of_read(report, prefix);
         }
         if took > self.thresholds.request {

@@ -72,9 +72,10 @@ fn leader_stats(session: &Session, peers: &Peers) -> Value {
         .values()
         .map(|link| {
             let sent = &link.metrics.sent;
-            let (count, average) = sent.round_trips.mean();
+            let count = sent.round_trips.get_sample_count();
+            let average = sent.round_trips.get_sample_sum() / count.max(1) as f64;
             let counts = json!({ "fail": sent.dropped.get(), "success": count });
-            let latency = json!({ "average": average.as_secs_f64() * 1000.0 });
+            let latency = json!({ "average": average * 1000.0 });
             (link.peer.to_string(), json!({ "latency": latency, "counts": counts }))
         })
         .collect();

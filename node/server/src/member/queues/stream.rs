@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
@@ -21,7 +22,6 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryFutureExt};
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame};
-use quorate_common::metrics::values::Gauge;
 use quorate_core::store::{self, LazyMessage, PIECE_BYTES};
 use quorate_core::watch::{Message, StreamId, WatchInput};
 use tokio::task::AbortHandle;
@@ -40,7 +40,7 @@ const NOTIFY_BYTES: usize = MIN_QUEUE_BYTES / 2;
 pub struct StreamQueue {
     state: Mutex<State>,
     /// The number of events in all queues, for metrics.
-    pending: Arc<Gauge>,
+    pending: Arc<AtomicU64>,
 }
 
 #[derive(Default)]
@@ -61,7 +61,7 @@ struct State {
 
 impl StreamQueue {
     /// Creates an empty queue that counts its events in `pending`.
-    pub fn new(pending: Arc<Gauge>) -> Self {
+    pub fn new(pending: Arc<AtomicU64>) -> Self {
         Self { state: Mutex::default(), pending }
     }
 
@@ -69,7 +69,7 @@ impl StreamQueue {
     pub fn put<'a>(&self, messages: impl Iterator<Item = &'a Message> + Clone) -> usize {
         // Encode before locking, to avoid blocking the client's task.
         let chunks = frames::chunks(messages);
-        self.pending.add(events(&chunks));
+        self.pending.fetch_add(events(&chunks), Ordering::Relaxed);
         let mut state = self.lock();
         for chunk in chunks {
             state.waiting += chunk.weight;
@@ -107,7 +107,7 @@ impl StreamQueue {
 impl Drop for StreamQueue {
     fn drop(&mut self) {
         let rest = events(&self.lock().chunks);
-        self.pending.sub(rest);
+        self.pending.fetch_sub(rest, Ordering::Relaxed);
     }
 }
 
@@ -233,7 +233,7 @@ impl WatchBody {
         let should_notify = was_congested && (has_cleared || state.taken >= NOTIFY_BYTES);
         let taken = if should_notify { std::mem::take(&mut state.taken) } else { 0 };
         drop(state);
-        self.queue.pending.sub(events as u64);
+        self.queue.pending.fetch_sub(events as u64, Ordering::Relaxed);
         if taken > 0 {
             let drained = WatchInput::Drained { stream: self.stream, bytes: taken };
             self.member.watchers.inbox.push(HubTask::Input(drained));

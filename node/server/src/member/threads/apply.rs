@@ -48,7 +48,6 @@ use crate::diagnostics::slow::ApplyClock;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::waiters::RunContext;
 use crate::member::{Member, StoreMut, etcd_log};
-use crate::metrics::{Op, Outcome};
 use crate::supervisor::PanicGuard;
 
 /// The maximum number of entries applied per acquisition of the store's lock.
@@ -325,7 +324,7 @@ impl ApplyThread {
         let step = self.applier.step(&mut store, chunk, is_awaited, |entry, done| {
             let took = clock.applied(entry);
             if let Some((operation, done)) = done {
-                member.metrics.server.applies.of(Op(operation)).of(Outcome(done)).observe(took);
+                member.metrics.latencies.observe_apply(operation, done, took);
             }
         });
         if let Some(backup) = backup {
@@ -398,7 +397,7 @@ impl ApplyThread {
         let metrics = &self.member.metrics;
         effects.facts.iter().for_each(|fact| metrics.leases.count(fact));
         effects.released.iter().for_each(|keys| metrics.keys.count_released(*keys));
-        metrics.keys.put_bytes.add(effects.put_bytes as u64);
+        metrics.keys.put_bytes.add(effects.put_bytes as i64);
         if !effects.promotions.is_empty() && self.member.status.view().role == RoleKind::Leader {
             effects.promotions.iter().for_each(|done| metrics.server.count_promotion(*done));
         }

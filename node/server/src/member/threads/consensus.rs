@@ -272,10 +272,13 @@ impl Driver {
     /// than a heartbeat interval.
     fn record_time(&self, member: &Member, elapsed: Option<Ticks>) {
         let metrics = &member.metrics;
-        metrics.clock.set(u64::try_from(self.clock.now.as_millis()).unwrap_or(u64::MAX));
+        metrics.clock.store(
+            u64::try_from(self.clock.now.as_millis()).unwrap_or(u64::MAX),
+            Ordering::Relaxed,
+        );
         let is_late = elapsed.is_some_and(|ticks| ticks > self.heartbeat);
         if is_late && matches!(self.consensus.view().role, RoleKind::Leader) {
-            metrics.server.late_heartbeats.add(self.peers.links().len() as u64);
+            metrics.server.late_heartbeats.inc_by(self.peers.links().len() as u64);
         }
     }
 

@@ -19,7 +19,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use quorate_common::clock::{TICK, passed};
-use quorate_common::metrics::values::Gauge;
 use quorate_core::api::Subject;
 use quorate_core::limits::Load;
 use quorate_core::store::{OmittedPrevious, Values, Written};
@@ -84,7 +83,7 @@ pub struct Watchers {
     /// The number of events sent.
     pub events: AtomicU64,
     /// The number of events that clients have not read yet.
-    pub pending: Arc<Gauge>,
+    pub pending: Arc<AtomicU64>,
     /// The numbers of streams, watchers and slow watchers.
     pub counts: [AtomicUsize; 3],
     last_stream_id: AtomicU64,

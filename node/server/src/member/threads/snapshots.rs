@@ -94,7 +94,7 @@ impl SnapshotThread {
                 if *offset == 0 {
                     tracing::info!(%outgoing, %to, "a member needs a snapshot");
                     self.outgoing.insert(*outgoing, Instant::now());
-                    self.count_sent(*to, |sent| sent.open_snapshots.add(1));
+                    self.count_sent(*to, |sent| sent.open_snapshots.inc());
                 }
                 self.capture(*outgoing, *offset);
             }
@@ -137,7 +137,7 @@ impl SnapshotThread {
         if piece.chunk.offset == 0 {
             self.end_incoming(false);
             self.incoming = Some(Incoming { from, snapshot, begin, write_time: Duration::ZERO });
-            self.count_received(from, |received| received.open_snapshots.add(1));
+            self.count_received(from, |received| received.open_snapshots.inc());
             self.member.snapshot_progress.begin(from, piece.chunk.total);
         }
         let mut ops = Vec::new();
@@ -167,8 +167,8 @@ impl SnapshotThread {
         let Some(Incoming { from, begin, write_time, .. }) = self.incoming.take() else { return };
         self.count_received(from, |received| received.end_snapshot(begin, is_complete));
         if is_complete {
-            self.member.metrics.disk.snapshot_saves.observe(write_time);
-            self.member.metrics.disk.snapshot_file_saves.observe(write_time);
+            self.member.metrics.disk.snapshot_saves.observe(write_time.as_secs_f64());
+            self.member.metrics.disk.snapshot_file_saves.observe(write_time.as_secs_f64());
         }
     }
 
@@ -192,8 +192,8 @@ impl SnapshotThread {
                 fail_with(ErrorKind::Storage.with(message).caused_by(error))
             });
             if matches!(op, FileOp::Sync { .. }) {
-                self.member.metrics.disk.snapshot_syncs.observe(begin.elapsed());
-                self.member.metrics.disk.snapshot_file_syncs.observe(begin.elapsed());
+                self.member.metrics.disk.snapshot_syncs.observe(begin.elapsed().as_secs_f64());
+                self.member.metrics.disk.snapshot_file_syncs.observe(begin.elapsed().as_secs_f64());
             }
         }
         self.disk.close_old();

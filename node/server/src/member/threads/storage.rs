@@ -110,7 +110,7 @@ impl StorageThread {
         let storage = &self.storage;
         let written = storage.write_batch(rows, large);
         written.unwrap_or_else(|error| fail_write(&storage.path, &error));
-        self.member.metrics.disk.store_writes.observe(begin.elapsed());
+        self.member.metrics.disk.store_writes.observe(begin.elapsed().as_secs_f64());
         self.mark_written(revision);
         self.sync(applied, removed);
         // A memtable row has 200 bytes of overhead, and keeps alive a value that the store has
@@ -157,7 +157,7 @@ impl StorageThread {
         self.checkpoints.save(self.member.identity.member, applied.index, || {
             self.storage.sync().unwrap_or_else(|error| fail_write(&self.storage.path, &error));
         });
-        self.member.metrics.disk.store_syncs.observe(begin.elapsed());
+        self.member.metrics.disk.store_syncs.observe(begin.elapsed().as_secs_f64());
         self.member.inbox.push(Input::Stored(applied.index));
         self.member.update_held(|held| held.synced(removed));
         self.member.space.refresh_tables(|| self.member.store());

@@ -88,13 +88,13 @@ impl WalThread {
         match op {
             FileOp::Sync { .. } => {
                 let took = begin.elapsed();
-                metrics.log_syncs.observe(took);
+                metrics.log_syncs.observe(took.as_secs_f64());
                 self.member.view.on_fsync(took);
                 log_slow_sync(took);
             }
             FileOp::Write { bytes, .. } => {
-                metrics.log_writes.observe(begin.elapsed());
-                metrics.log_bytes.add(bytes.len() as u64);
+                metrics.log_writes.observe(begin.elapsed().as_secs_f64());
+                metrics.log_bytes.add(bytes.len() as i64);
             }
             FileOp::Create { .. }
             | FileOp::Rename { .. }
