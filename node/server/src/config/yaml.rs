@@ -132,7 +132,7 @@ fn value_of(value: &str, style: ScalarStyle) -> String {
 fn explain(error: &ScanError) -> String {
     format!(
         "line {}: invalid YAML: {}. Check that the keys of each section have the same \
-         indentation, in spaces, and that comments begin with #",
+         indentation and that comments begin with #",
         error.marker().line(),
         error.info()
     )
