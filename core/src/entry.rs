@@ -1,6 +1,5 @@
-//! Raft log entries (§5.3), and groups of consecutive entries.
+//! Raft log entries (§5.3).
 
-use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
@@ -18,13 +17,6 @@ pub struct Entry {
     pub term: Term,
     /// An encoded [`crate::api::wire::Command`], right-sized; empty for a new leader's no-op.
     pub command: Bytes,
-}
-
-/// Consecutive committed entries.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Group {
-    /// The entries. Never empty.
-    pub entries: Vec<Entry>,
 }
 
 impl Entry {
@@ -60,15 +52,6 @@ impl quorate_raft::LogEntry for Entry {
     }
 }
 
-/// Writes the first and the last of consecutive entries.
-pub fn write_span(f: &mut fmt::Formatter<'_>, entries: &[Entry]) -> fmt::Result {
-    match entries {
-        [] => f.write_str("nothing"),
-        [only] => write!(f, "{}", only.id()),
-        [first, .., last] => write!(f, "{}..{}", first.id(), last.id()),
-    }
-}
-
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match requester_of(&self.command) {
@@ -79,11 +62,5 @@ impl fmt::Display for Entry {
                 None => write!(f, "{} of the leader", self.id()),
             },
         }
-    }
-}
-
-impl fmt::Display for Group {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_span(f, &self.entries)
     }
 }

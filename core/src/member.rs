@@ -29,6 +29,7 @@ mod batching;
 mod config;
 mod disks;
 mod divergence;
+mod followers;
 mod forwards;
 mod inbox;
 mod interface;
@@ -42,21 +43,22 @@ mod ready;
 mod shutdown;
 mod transfer;
 mod versions;
+mod view;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_raft::StartError;
 
 use crate::api::Unavailable;
 use crate::quorum::Configuration;
-use crate::raft::{self, Bounds, Envelope, Message, Raft, Reader, Start, View};
+use crate::raft::{self, Custom, Envelope, InitialState, Message, Raft, ReadId};
 use crate::request::{Request, publishes};
 use crate::types::{LogId, NodeId, RequestId, Term, Ticks};
 
 pub use actor::{Consensus, Round, install};
 use admission::Admission;
-pub use admission::FORWARDS;
 pub use batching::{Batcher, Urgency, Wait};
 pub use config::Config;
 pub(crate) use config::request_timeout;
@@ -76,6 +78,7 @@ use reads::Reads;
 pub use shutdown::{RequestDrain, Resign, ResignInput, ResignStep, Resigned};
 use transfer::{Goal, Transfers};
 use versions::Versions;
+pub use view::View;
 
 /// Back-pressure: committed entries that wait to be applied (semantics KV-35).
 const MAX_UNAPPLIED: u64 = 5000;
@@ -83,6 +86,8 @@ const MAX_UNAPPLIED: u64 = 5000;
 const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
 /// The retry interval for requests to the leader. ReadIndex retries start sooner (KV-21).
 pub(crate) const RETRY_INTERVAL: Ticks = Ticks::from_millis(500);
+/// The session of the reads that confirm leadership for leases. That of clients' reads is the boot ID.
+const LEASE_READS: u64 = 0;
 
 /// One cluster member.
 #[derive(Clone, Debug)]
@@ -119,40 +124,27 @@ pub struct Member {
 
 impl Member {
     /// Creates a member from its recovered state.
-    #[must_use]
-    pub fn new(config: Config, start: Start) -> Self {
-        assert!(config.boot != 0, "boot must not be 0");
-        let timeout = config.request_timeout();
-        let boot = config.boot;
-        let leases = Leases::new(config.election, config.lease_checkpoint);
-        let raft = raft::Config {
-            id: config.id,
+    pub fn new(config: Config, state: InitialState) -> Result<Self, StartError> {
+        let raft::Config { incarnation: boot, heartbeat_interval, election_timeout, .. } =
+            config.raft;
+        assert!(boot != LEASE_READS, "boot must not be 0");
+        Ok(Self {
+            raft: Raft::new(config.raft, state)?,
             boot,
-            heartbeat: config.heartbeat,
-            election: config.election,
-            discard_batch: config.discard_batch,
-            kept_tail: config.kept_tail,
-            window: config.window,
-            retention: config.retention,
-            seed: config.seed,
-        };
-        Self {
-            raft: Raft::new(raft, start),
-            boot,
-            timeout,
+            timeout: config.request_timeout(),
             now: Ticks(0),
             pending: PendingRequests::default(),
             deadlines: VecDeque::new(),
             unsent: BTreeMap::new(),
             resends: ResendBudget::default(),
-            reads: Reads::new(config.heartbeat),
-            leases,
+            reads: Reads::new(heartbeat_interval),
+            leases: Leases::new(&config),
             transfers: Transfers::default(),
             membership: Membership::default(),
             versions: Versions::default(),
-            disks: DiskMonitor::new(config.heartbeat, config.election),
-            election_timeout: config.election,
-            admission: Admission::new(config.forwards),
+            disks: DiskMonitor::new(heartbeat_interval, election_timeout),
+            election_timeout,
+            admission: Admission::new(config.forward_dedup_window),
             ended_term: Term(0),
             delivered_term: Term(0),
             held_forwards: VecDeque::new(),
@@ -160,21 +152,7 @@ impl Member {
             leader_changes: 0,
             catching_up: None,
             replies: Vec::new(),
-        }
-    }
-
-    /// Overrides the flow control limits, so that tests can use smaller ones than the server.
-    #[must_use]
-    pub fn with_bounds(mut self, bounds: Bounds) -> Self {
-        self.raft.set_bounds(bounds);
-        self
-    }
-
-    /// Overrides the election settings for an experiment. The server always uses the defaults.
-    #[must_use]
-    pub fn with_elections(mut self, elections: raft::Elections) -> Self {
-        self.raft.set_elections(elections);
-        self
+        })
     }
 
     /// Consumes an input. The driver should pass in all waiting inputs and then flush once, so that
@@ -186,7 +164,7 @@ impl Member {
             Input::Request(id, request) => self.on_request(id, request),
             Input::Persisted(receipt) => {
                 self.disks.on_persisted(receipt.number());
-                self.raft.persisted(&receipt);
+                self.raft.persisted(receipt.number());
             }
             Input::Applied { id, facts } => {
                 self.raft.applied(id.index);
@@ -195,11 +173,13 @@ impl Member {
                 self.leases.on_applied(facts);
             }
             Input::Stored(index) => self.raft.checkpointed(index),
-            Input::Captured { outgoing, chunk } => self.raft.chunk_read(outgoing, chunk),
-            Input::Kept { incoming, kept } => self.raft.chunk_written(incoming, kept),
+            Input::ChunkRead { id: outgoing, chunk } => self.raft.chunk_read(outgoing, chunk),
+            Input::ChunkWritten { id: incoming, outcome: kept } => {
+                self.raft.chunk_written(incoming, kept)
+            }
             Input::Installed(snapshot) => self.raft.snapshot_installed(snapshot),
-            Input::CutOff(member) => self.raft.report_unreachable(member),
-            Input::Runs(member, release) => {
+            Input::Unreachable(member) => self.raft.report_unreachable(member),
+            Input::PeerRelease(member, release) => {
                 self.raft.allow_recovery_source(member, release.is_some());
                 self.versions.note(member, release);
             }
@@ -222,26 +202,32 @@ impl Member {
             self.request_read_index();
             self.process_leases();
             self.reconcile_membership();
-            self.raft.flush(out);
-            let confirmed = self.raft.confirmed_reads();
-            let round_is_due = !confirmed.is_empty() && self.raft.has_readers();
-            for (reader, index) in confirmed {
-                match reader {
-                    Reader::Own { round } => self.reads.confirmed(round, index),
-                    Reader::Leases { round } => self.leases.confirmed(round, index),
-                    Reader::Peer { .. } => {}
-                }
-            }
+            self.raft.flush_with(|output| out.push(Output::Raft(output)));
+            let round_is_due = self.take_confirmed_reads() && self.raft.node().pending_reads() > 0;
             let has_retries = self.track_committed(&out[first..]);
             let more =
                 has_retries || round_is_due || self.reads.is_request_due() || self.has_lease_work();
-            if !more || self.raft.leader_id().is_none() {
+            if !more || self.raft.node().leader_id().is_none() {
                 break;
             }
         }
         self.release_reads(out);
         self.complete_transfers();
         out.append(&mut self.replies);
+    }
+
+    /// Passes on the reads that Raft has confirmed. Returns whether there were any.
+    fn take_confirmed_reads(&mut self) -> bool {
+        let confirmed = self.raft.confirmed_reads();
+        let has_any = confirmed.len() > 0;
+        for (id, index) in confirmed {
+            if id.session == LEASE_READS {
+                self.leases.confirmed(id.sequence, index);
+            } else {
+                self.reads.confirmed(id.sequence, index);
+            }
+        }
+        has_any
     }
 
     /// Returns the member's Raft state: its election timer, votes, log and follower progress.
@@ -253,20 +239,25 @@ impl Member {
     /// Returns the membership according to this member's log.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
-        self.raft.membership()
+        self.raft.node().membership()
     }
 
     /// Returns a summary of the state, for invariant checks and metrics.
     #[must_use]
     pub fn view(&self) -> View {
-        View { pending: self.pending.len(), leases: self.leases.counts(), ..self.raft.view() }
+        View {
+            pending: self.pending.len(),
+            leases: self.leases.counts(),
+            ..View::of(self.raft.node())
+        }
     }
 
     /// Returns a label and a count for each kind of unfinished work. Anything left once the cluster
     /// is idle is a leak.
     pub fn in_flight(&self) -> impl Iterator<Item = (&'static str, usize)> {
         let (lease_calls, leader_calls, parked) = self.leases.pending_counts();
-        let own = [
+        let raft = self.raft.pending();
+        let counts = [
             ("requests", self.pending.len()),
             ("bytes of requests", self.pending.bytes() as usize),
             ("deadlines of requests", self.deadlines.len()),
@@ -277,8 +268,14 @@ impl Member {
             ("calls about leases", lease_calls),
             ("calls about leases that the leader is to answer", leader_calls),
             ("renewals that wait for an entry", parked),
+            ("messages that wait for a write", raft.held_messages),
+            ("appends that wait for the store", raft.deferred_appends),
+            ("reads that wait for a quorum", self.raft.node().pending_reads()),
+            ("changes of leader", self.raft.node().is_transferring().into()),
+            ("outgoing snapshots", raft.outgoing_snapshots),
+            ("incoming snapshots", raft.incoming_snapshots),
         ];
-        own.into_iter().chain(self.raft.in_flight()).filter(|(_, count)| *count > 0)
+        counts.into_iter().filter(|(_, count)| *count > 0)
     }
 
     /// Whether anything waits for the store to apply more entries. If not, an [`Input::Applied`]
@@ -307,8 +304,11 @@ impl Member {
         self.check_cluster_version();
     }
 
+    /// Whether a message is from another member to this one. Others arrive when an address is reused
+    /// or misconfigured (etcd #17814).
     fn listens_to(&self, envelope: &Envelope) -> bool {
-        self.raft.is_for_us(envelope) && !self.membership.has_removed(envelope.from)
+        let is_for_us = envelope.to == self.raft.node().id() && envelope.from != envelope.to;
+        is_for_us && !self.membership.has_removed(envelope.from)
     }
 
     fn on_receive(&mut self, envelope: Envelope) {
@@ -317,19 +317,25 @@ impl Member {
         }
         self.raft.report_alive(envelope.from);
         match envelope.message {
-            Message::Forward { command } => self.on_forward(envelope.from, envelope.term, command),
-            Message::Returned { term, command } => self.on_returned(term, command),
-            Message::ReadIndex { boot, round, index } if boot == self.boot => {
+            Message::Custom(Custom::Forward { command }) => {
+                self.on_forward(envelope.from, envelope.term, command)
+            }
+            Message::Custom(Custom::Returned { term, command }) => self.on_returned(term, command),
+            Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, index }
+                if boot == self.boot =>
+            {
                 self.reads.confirmed(round, index); // Stale rounds are ignored.
             }
-            Message::ReadIndex { .. } => {}
-            Message::AskLeases { boot, questions } => {
+            Message::ReadIndexResponse { .. } => {}
+            Message::Custom(Custom::LeaseRequests { boot, requests: questions }) => {
                 self.on_lease_requests(envelope.from, envelope.term, boot, &questions);
             }
-            Message::TellLeases { boot, index, answers } if boot == self.boot => {
+            Message::Custom(Custom::LeaseResponses { boot, index, responses: answers })
+                if boot == self.boot =>
+            {
                 self.on_lease_responses(index, &answers);
             }
-            Message::TellLeases { .. } => {}
+            Message::Custom(Custom::LeaseResponses { .. }) => {}
             message => self.raft.step(Envelope { message, ..envelope }),
         }
     }
@@ -366,9 +372,9 @@ impl Member {
     /// Whether this leader has applied all entries of earlier terms, and also `written` unless it
     /// was overwritten.
     fn has_applied_all_until(&self, written: LogId) -> bool {
-        let applied = self.raft.last_applied();
+        let applied = self.raft.node().last_applied();
         let is_pending = written.index > applied && self.raft.node().log().contains(written);
-        !is_pending && self.raft.noop_index().is_some_and(|own| applied >= own)
+        !is_pending && self.raft.node().noop_index().is_some_and(|own| applied >= own)
     }
 
     /// Whether to reject a proposal because of overload (KV-35).
@@ -382,7 +388,7 @@ impl Member {
 
     fn is_overloaded(&self) -> bool {
         let log = self.raft.node().log();
-        log.commit_index().0.saturating_sub(self.raft.last_applied().0) > MAX_UNAPPLIED
+        log.commit_index().0.saturating_sub(self.raft.node().last_applied().0) > MAX_UNAPPLIED
             || self.raft.is_backlogged()
             || log.bytes_between(log.commit_index(), log.last().index) > MAX_UNCOMMITTED_BYTES
             || self.pending.bytes() > MAX_UNCOMMITTED_BYTES
@@ -391,14 +397,14 @@ impl Member {
     /// Handles a change of term or leader. Reads that await the previous leader's read index fail
     /// (KV-21).
     fn check_leader_change(&mut self) {
-        let current = (self.raft.current_term(), self.raft.leader_id());
+        let current = (self.raft.node().current_term(), self.raft.node().leader_id());
         if current == self.last_leader {
             return;
         }
         self.last_leader = current;
         self.leader_changes += 1;
-        if self.raft.is_leader() {
-            self.admission.lead(self.raft.current_term());
+        if self.raft.node().is_leader() {
+            self.admission.lead(self.raft.node().current_term());
         }
         self.leases.leader_changed();
         for n in self.reads.leader_changed() {
@@ -410,17 +416,15 @@ impl Member {
     }
 
     fn request_read_index(&mut self) {
-        let Some(leader) = self.raft.leader_id() else { return };
-        let Some(round) = self.reads.take_request(self.now) else { return };
-        if leader == self.raft.id() {
-            self.raft.read_index(Reader::Own { round });
-        } else {
-            self.raft.send_custom(leader, Message::AskReadIndex { boot: self.boot, round });
+        if self.raft.node().leader_id().is_none() {
+            return;
         }
+        let Some(round) = self.reads.take_request(self.now) else { return };
+        self.raft.read_index(ReadId { session: self.boot, sequence: round });
     }
 
     fn release_reads(&mut self, out: &mut Vec<Output>) {
-        for n in self.reads.take_readable(self.raft.last_applied()) {
+        for n in self.reads.take_readable(self.raft.node().last_applied()) {
             if self.pending.remove(n).is_some() {
                 out.push(Output::Readable(self.id(n)));
             }
@@ -435,7 +439,7 @@ impl Member {
         }
         self.unsent.remove(&n);
         let error = if self.leases.forget(n) {
-            self.raft.leader_id().map_or(Unavailable::NoLeader, |_| Unavailable::Timeout) // LE-10
+            self.raft.node().leader_id().map_or(Unavailable::NoLeader, |_| Unavailable::Timeout) // LE-10
         } else if self.transfers.forget(n) {
             Unavailable::HandoverTimeout
         } else if !pending.is_read && pending.proposed.is_none() {
@@ -449,6 +453,6 @@ impl Member {
     }
 
     fn id(&self, n: u64) -> RequestId {
-        RequestId { member: self.raft.id(), boot: self.boot, n }
+        RequestId { member: self.raft.node().id(), boot: self.boot, n }
     }
 }

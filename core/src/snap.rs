@@ -26,35 +26,15 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::fmt;
 
-pub use quorate_raft::{Chunk, IncomingId, OutgoingId};
+pub use quorate_raft::{Chunk, IncomingId, OutgoingId, SnapshotTask};
 
 use crate::quorum::Configuration;
-use crate::types::{Index, LogId, NodeId, Term};
+use crate::types::{Index, LogId, Term};
 use crate::wal::{FileOp, ReadDisk};
 
-/// A received chunk to store.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ReceivedChunk {
-    /// The transfer. Its chunks arrive in order and without gaps.
-    pub incoming: IncomingId,
-    /// The sender.
-    pub from: NodeId,
-    /// The chunk.
-    pub chunk: Chunk,
-}
-
 /// The result of storing a received chunk.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ChunkResult {
-    /// The chunk was written. Holds the bytes received so far, which need not be durable.
-    Part(u64),
-    /// The snapshot is complete, verified, and durable under its final name. Holds its membership.
-    Whole(Configuration),
-    /// The snapshot was rejected, because it is corrupt or does not fit on the disk.
-    Refused,
-}
+pub type ChunkOutcome = quorate_raft::ChunkOutcome<Configuration>;
 
 /// The disk space available for a snapshot, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,34 +69,6 @@ pub fn space_for_tables(records: u64) -> u64 {
     records.saturating_add(records.min(56 << 20))
 }
 
-/// A snapshot task that consensus requests. Tasks run in order.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Order {
-    /// Read the next chunk of the store's state. The first chunk fixes the applied index for the
-    /// whole snapshot.
-    Capture {
-        /// For which outgoing snapshot.
-        outgoing: OutgoingId,
-        /// The recipient.
-        to: NodeId,
-        /// The bytes captured so far.
-        offset: u64,
-    },
-    /// Drop the capture of a finished transfer.
-    Release {
-        /// The transfer.
-        outgoing: OutgoingId,
-        /// The recipient.
-        to: NodeId,
-        /// Whether the snapshot was delivered, as opposed to abandoned.
-        arrived: bool,
-    },
-    /// Store a received chunk ([`SnapshotFiles::keep`]).
-    Keep(ReceivedChunk),
-    /// Delete a received snapshot ([`SnapshotFiles::forget`]).
-    Forget(LogId),
-}
-
 /// Whether startup must install a received snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Opening {
@@ -149,19 +101,6 @@ pub struct SnapshotFiles {
 
 /// A `LogId` that sorts by index.
 type Position = (Index, Term);
-
-impl fmt::Display for Order {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Capture { outgoing, offset, .. } => write!(f, "capture {outgoing} from {offset}"),
-            Self::Release { outgoing, .. } => write!(f, "release {outgoing}"),
-            Self::Keep(ReceivedChunk { incoming, chunk, .. }) => {
-                write!(f, "keep {incoming}: {chunk}")
-            }
-            Self::Forget(snapshot) => write!(f, "forget {snapshot}"),
-        }
-    }
-}
 
 impl SnapshotFiles {
     /// Lists the complete snapshots that earlier runs left.
@@ -292,14 +231,4 @@ fn parse(text: &str) -> Option<(LogId, Form)> {
     let form =
         [Form::Partial, Form::Complete].into_iter().find(|form| name(snapshot, *form) == text)?;
     Some((snapshot, form))
-}
-
-impl fmt::Display for ChunkResult {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Part(end) => write!(f, "{end} bytes"),
-            Self::Whole(_) => f.write_str("whole"),
-            Self::Refused => f.write_str("refused"),
-        }
-    }
 }

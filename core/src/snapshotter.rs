@@ -16,9 +16,7 @@ use core::fmt;
 use core::task::Poll;
 
 use crate::member::Input;
-use crate::snap::{
-    Chunk, ChunkResult, IncomingId, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
-};
+use crate::snap::{Chunk, ChunkOutcome, IncomingId, OutgoingId, SnapshotFiles, SnapshotSpace};
 use crate::store::{Capture, Damage, Loader, Reader, Recent, Store, Values};
 use crate::types::{ClusterId, LogId};
 use crate::wal::{FileOp, Identity};
@@ -44,7 +42,7 @@ pub struct Snapshotter {
 #[must_use = "execute the operations, then call done()"]
 pub struct PendingChunk {
     incoming: IncomingId,
-    kept: ChunkResult,
+    outcome: ChunkOutcome,
 }
 
 /// The reason why a snapshot was rejected.
@@ -70,7 +68,7 @@ impl fmt::Display for SnapshotRejection {
 impl PendingChunk {
     /// Returns the input for consensus. Call it once every operation has succeeded.
     pub fn done(self) -> Input {
-        Input::Kept { incoming: self.incoming, kept: self.kept }
+        Input::ChunkWritten { id: self.incoming, outcome: self.outcome }
     }
 }
 
@@ -121,7 +119,7 @@ impl Snapshotter {
             // A slow receiver must not block the removal of compacted history.
             self.release(outgoing);
         }
-        Some(Input::Captured { outgoing, chunk })
+        Some(Input::ChunkRead { id: outgoing, chunk })
     }
 
     /// Drops the capture of an outgoing snapshot.
@@ -144,28 +142,28 @@ impl Snapshotter {
     /// Verifies a received chunk, and plans its write. Also returns the reason if it is rejected.
     pub fn keep(
         &mut self,
-        received: &ReceivedChunk,
+        incoming: IncomingId,
+        chunk: &Chunk,
         space: SnapshotSpace,
         out: &mut Vec<FileOp>,
     ) -> (PendingChunk, Option<SnapshotRejection>) {
-        let ReceivedChunk { incoming, chunk, .. } = received;
         let read = if let Some(bytes) = space.lacks(chunk) {
             self.incoming = None;
             Err(SnapshotRejection::NoRoom(bytes))
         } else {
-            self.read(*incoming, chunk).map_err(SnapshotRejection::Damaged)
+            self.read(incoming, chunk).map_err(SnapshotRejection::Damaged)
         };
-        let (kept, error) = match read {
+        let (outcome, error) = match read {
             Ok(()) => {
                 self.snapshot_files.keep(chunk, out);
                 let complete = self.ready.as_ref().filter(|_| chunk.last);
-                let complete =
-                    complete.map(|(_, store)| ChunkResult::Whole(store.configuration().clone()));
-                (complete.unwrap_or(ChunkResult::Part(chunk.end())), None)
+                let complete = complete
+                    .map(|(_, store)| ChunkOutcome::Complete(store.configuration().clone()));
+                (complete.unwrap_or(ChunkOutcome::Partial(chunk.end())), None)
             }
-            Err(error) => (ChunkResult::Refused, Some(error)),
+            Err(error) => (ChunkOutcome::Rejected, Some(error)),
         };
-        (PendingChunk { incoming: *incoming, kept }, error)
+        (PendingChunk { incoming, outcome }, error)
     }
 
     fn read(&mut self, incoming: IncomingId, chunk: &Chunk) -> Result<(), Damage> {

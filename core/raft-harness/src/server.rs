@@ -33,7 +33,7 @@ impl<'a, S: Testable> Server<'a, S> {
         let (mut config, seed) = (world.config.clone(), world.random.below(u64::MAX));
         (config.id, config.seed, config.incarnation) = (id, seed, seed);
         let disk = &world.disks[&id];
-        let raft = Raft::try_new(config, disk.initial_state())
+        let raft = Raft::new(config, disk.initial_state())
             .unwrap_or_else(|error| panic!("node {id} cannot start: {error}"));
         let applier = Applier::new(model.replica(), disk);
         let disk_at_start = world.has_lying_disks.then(|| disk.clone());
@@ -149,7 +149,6 @@ impl<'a, S: Testable> Server<'a, S> {
                 }
                 Output::Apply(entries) => self.jobs.extend(entries.into_iter().map(Job::Apply)),
                 Output::Snapshot(task) => self.jobs.push_back(Job::Snapshot(task)),
-                other => panic!("unknown output {other:?}"),
             }
         }
         world.checker.check_commit(self.raft.node(), &world.disks);

@@ -21,7 +21,12 @@ struct Server {
 
 impl Server {
     fn start(id: NodeId, seed: u64, disk: MemoryStorage) -> Self {
-        Self { raft: Raft::new(Config::new(id, seed), disk.initial_state()), disk, counter: 0 }
+        Self {
+            raft: Raft::new(Config::new(id, seed), disk.initial_state())
+                .expect("the defaults are valid"),
+            disk,
+            counter: 0,
+        }
     }
 
     /// One turn of the driver loop.

@@ -8,7 +8,7 @@ use crate::{Entry, HardState, LogEntry, LogId, NodeId, StartError, Ticks};
 const MAX_TIMEOUT: Ticks = Ticks(u32::MAX as u64);
 
 /// The settings of a node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Config {
@@ -54,19 +54,16 @@ impl Config {
         }
     }
 
-    /// Replaces every setting under which a healthy cluster cannot work, and reports the first.
-    pub(crate) fn adjust(&mut self) -> Result<(), StartError> {
-        let mut result = Ok(());
-        if self.election_timeout > MAX_TIMEOUT {
-            self.election_timeout = MAX_TIMEOUT;
-            result = Err(StartError::ElectionTimeoutRange);
+    /// Rejects settings under which a healthy cluster cannot work.
+    pub(crate) fn validate(&self) -> Result<(), StartError> {
+        let longest = self.elections.max_timeout.unwrap_or(self.election_timeout);
+        if !(self.election_timeout..=MAX_TIMEOUT).contains(&longest) {
+            return Err(StartError::ElectionTimeoutRange);
         }
-        if !(1..self.election_timeout.0).contains(&self.heartbeat_interval.0) {
-            self.election_timeout = self.election_timeout.max(Ticks(10));
-            self.heartbeat_interval = Ticks(self.election_timeout.0 / 10);
-            result = result.and(Err(StartError::HeartbeatInterval));
+        if !(Ticks(1)..self.election_timeout).contains(&self.heartbeat_interval) {
+            return Err(StartError::HeartbeatInterval);
         }
-        result.and(self.elections.adjust(self.election_timeout)).and(self.limits.adjust())
+        self.limits.validate()
     }
 
     /// Returns the number of different election timeouts.
@@ -101,11 +98,6 @@ pub struct Elections {
 impl Elections {
     /// The default range, with pre-vote and CheckQuorum.
     pub const DEFAULT: Self = Self { max_timeout: None, pre_vote: true, check_quorum: true };
-
-    pub(crate) fn adjust(&mut self, min_timeout: Ticks) -> Result<(), StartError> {
-        let invalid = self.max_timeout.take_if(|it| !(min_timeout..=MAX_TIMEOUT).contains(it));
-        invalid.map_or(Ok(()), |_| Err(StartError::ElectionTimeoutRange))
-    }
 }
 
 /// Limits on memory and on unacknowledged messages. They affect performance but not safety.
@@ -151,21 +143,21 @@ impl Limits {
         catch_up_bytes: 64 << 20,
     };
 
-    pub(crate) fn adjust(&mut self) -> Result<(), StartError> {
-        raise_zero(&mut self.max_inflight_appends, "max_inflight_appends")
-            .and(raise_zero(&mut self.max_inflight_bytes, "max_inflight_bytes"))
-            .and(raise_zero(&mut self.max_inflight_chunks, "max_inflight_chunks"))
-            .and(raise_zero(&mut self.max_chunk_timeouts, "max_chunk_timeouts"))
-            .and(raise_zero(&mut self.max_applying_entries, "max_applying_entries"))
+    fn validate(&self) -> Result<(), StartError> {
+        let limits = [
+            ("max_inflight_appends", self.max_inflight_appends as u64),
+            ("max_inflight_bytes", self.max_inflight_bytes as u64),
+            ("max_inflight_chunks", self.max_inflight_chunks as u64),
+            ("max_chunk_timeouts", self.max_chunk_timeouts),
+            ("max_applying_entries", self.max_applying_entries),
+        ];
+        for (name, limit) in limits {
+            if limit == 0 {
+                return Err(StartError::ZeroLimit(name));
+            }
+        }
+        Ok(())
     }
-}
-
-fn raise_zero<T: From<u8> + Eq>(limit: &mut T, name: &'static str) -> Result<(), StartError> {
-    if *limit != 0.into() {
-        return Ok(());
-    }
-    *limit = 1.into();
-    Err(StartError::ZeroLimit(name))
 }
 
 /// The state that a node recovered from storage.

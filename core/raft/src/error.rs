@@ -39,7 +39,7 @@ impl fmt::Display for ProposeError {
 
 impl core::error::Error for ProposeError {}
 
-/// Why [`Raft::try_new`](crate::Raft::try_new) rejected its settings or its initial state.
+/// Why [`Raft::new`](crate::Raft::new) rejected its settings or its initial state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum StartError {

@@ -5,6 +5,7 @@
 extern crate alloc;
 
 mod config;
+mod display;
 mod entry;
 mod error;
 mod extensions;

@@ -20,7 +20,6 @@ pub struct Envelope<E = Entry, M = ()> {
 
 /// A request or response. Its handler is named after it, as in `handle_request_vote`.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Message<E = Entry, M = ()> {
     /// A candidate requests a vote (§5.2).

@@ -7,7 +7,6 @@ use crate::{Entry, Envelope, HardState, LogId, SnapshotTask};
 /// An action for the driver. Writes must complete in order, and so must the actions that involve
 /// the state machine or snapshots. Messages need not wait for either.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub enum Output<E = Entry, M = ()> {
     /// Make the write durable, then call [`Raft::persisted`](crate::Raft::persisted).
     Persist(Write<E>),

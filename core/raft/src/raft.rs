@@ -18,9 +18,9 @@ use crate::extensions::{
 use crate::outbox::WaitFor;
 use crate::snapshot::{SnapshotReceiver, SnapshotSender};
 use crate::{
-    Chunk, ChunkOutcome, Config, Elections, Entry, HardState, IncomingId, Index, InitialState,
-    Limits, LogEntry, LogId, Message, Node, NodeId, OutgoingId, Output, ProposeError, Quorum,
-    ReadId, StartError, Ticks, Transit, Write,
+    Chunk, ChunkOutcome, Config, Entry, HardState, IncomingId, Index, InitialState, LogEntry,
+    LogId, Message, Node, NodeId, OutgoingId, Output, ProposeError, Quorum, ReadId, StartError,
+    Ticks, Transit, Write,
 };
 
 /// One Raft server, without I/O. The [crate documentation](crate) shows how to drive it.
@@ -55,33 +55,14 @@ pub struct Pending {
 }
 
 impl<E: LogEntry, M> Raft<E, M> {
-    /// Starts or restarts a node.
-    ///
-    /// Adjusts the settings that [`Self::try_new`] rejects, and [`Node::config`] shows the result.
-    /// An unworkable heartbeat interval becomes a tenth of an election timeout of at least 10 ticks,
-    /// an empty range becomes the default, and a zero limit becomes 1.
-    ///
-    /// # Panics
-    /// If `state` is inconsistent.
-    pub fn new(mut config: Config, state: InitialState<E>) -> Self {
-        _ = config.adjust();
-        Self::new_unadjusted(config, state)
-    }
-
     /// Starts or restarts a node, unless its settings cannot work or `state` is inconsistent.
-    pub fn try_new(mut config: Config, state: InitialState<E>) -> Result<Self, StartError> {
-        config.adjust()?;
+    pub fn new(config: Config, state: InitialState<E>) -> Result<Self, StartError> {
+        config.validate()?;
         state.validate()?;
-        Ok(Self::new_unadjusted(config, state))
-    }
-
-    /// Takes the settings as they are, because a model checker needs every tick to be a timeout.
-    #[doc(hidden)]
-    pub fn new_unadjusted(config: Config, state: InitialState<E>) -> Self {
         let mut receiver = SnapshotReceiver::new(state.recover_from.clone());
         receiver.allow_recovery_source(config.id, false);
         let node = Node::new(config, state);
-        Self {
+        Ok(Self {
             backpressure: Backpressure::new(),
             failover: FastFailover::default(),
             // The state machine may have been read from the page cache, so it proves no checkpoint.
@@ -91,7 +72,7 @@ impl<E: LogEntry, M> Raft<E, M> {
             written: node.hard_state(),
             flushed_commit: node.log.commit_index(),
             node,
-        }
+        })
     }
 
     /// Returns the node's state: its term, role, log and so on.
@@ -452,23 +433,7 @@ impl<E: LogEntry, M> Raft<E, M> {
         self.node.outbox.is_hard_state_durable()
     }
 
-    /// Replaces the election settings, adjusted as in [`Self::new`]. A new range restarts the timer.
-    pub fn set_elections(&mut self, mut elections: Elections) {
-        _ = elections.adjust(self.node.config.election_timeout);
-        let previous = core::mem::replace(&mut self.node.config.elections, elections);
-        if previous.max_timeout != elections.max_timeout && !self.node.is_only_voter() {
-            self.node.reset_election_timer();
-        }
-    }
-
-    /// Replaces the limits, adjusted as in [`Self::new`]. Existing followers and transfers keep
-    /// their in-flight limits.
-    pub fn set_limits(&mut self, mut limits: Limits) {
-        _ = limits.adjust();
-        self.node.config.limits = limits;
-    }
-
-    /// Whether the backlog exceeds [`Limits::max_unapplied_bytes`]. A follower then stops accepting
+    /// Whether the backlog exceeds [`max_unapplied_bytes`](crate::Limits::max_unapplied_bytes). A follower then stops accepting
     /// entries, and a leader's driver should stop proposing.
     pub fn is_backlogged(&self) -> bool {
         let Node { log, last_applied, config, .. } = &self.node;

@@ -60,7 +60,6 @@ impl Chunk {
 
 /// A step of a snapshot transfer for the driver to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum SnapshotTask {
     /// Read a chunk and pass it to [`Raft::chunk_read`](crate::Raft::chunk_read). At offset 0,
     /// first take a snapshot of the state machine, including the last applied membership.
@@ -101,7 +100,6 @@ pub enum SnapshotTask {
 
 /// The result of [`SnapshotTask::Write`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ChunkOutcome<Q = Membership> {
     /// The snapshot is written up to this offset, though not necessarily durable.
     Partial(u64),

@@ -17,11 +17,12 @@ use alloc::vec::Vec;
 use super::divergence::{Contradiction, DivergenceCheck};
 use super::{DiskMonitor, DiskOutput, DiskReport, Input, Member, Output};
 use crate::link::bulk::ChannelStatus;
+use crate::member::View;
 use crate::quorum::Configuration;
-use crate::raft::{self, Entry, Envelope, View};
+use crate::raft::{self, Entry, Envelope};
 use crate::request::RequestOutcome;
 use crate::router::DiskSpace;
-use crate::snap::Order;
+use crate::snap::SnapshotTask;
 use crate::startup::Standing;
 use crate::store::Store;
 use crate::types::{LogId, NodeId, RequestId, Ticks};
@@ -47,8 +48,8 @@ pub struct Round {
     pub install: Option<LogId>,
     /// Committed entries to apply, in order.
     pub apply: Vec<Entry>,
-    /// Tasks for the snapshotter, in order.
-    pub orders: Vec<Order>,
+    /// Tasks for the snapshotter, in order. An installation is in `install` instead.
+    pub orders: Vec<SnapshotTask>,
     /// Results for waiting client requests.
     pub answers: Vec<(RequestId, RequestOutcome)>,
 }
@@ -92,7 +93,7 @@ impl Consensus {
     /// Consumes all inputs, in order, and returns their outputs together.
     pub fn drain(&mut self, inputs: impl IntoIterator<Item = Input>) -> Round {
         for input in inputs {
-            if matches!(input, Input::Kept { .. }) {
+            if matches!(input, Input::ChunkWritten { .. }) {
                 self.member.disks.on_chunk_written();
             }
             if let Input::Receive(envelope) = &input
@@ -121,7 +122,11 @@ impl Consensus {
             self.member.disks.on_write(write.number);
         }
         // The last chunk also verifies the whole snapshot, which can take long on any disk.
-        if round.orders.iter().any(|order| matches!(order, Order::Keep(it) if !it.chunk.last)) {
+        if round
+            .orders
+            .iter()
+            .any(|order| matches!(order, SnapshotTask::Write { chunk, .. } if !chunk.last))
+        {
             self.member.disks.on_chunk();
         }
         round
@@ -155,7 +160,7 @@ impl Consensus {
     pub fn report_channel(&mut self, peer: NodeId, status: ChannelStatus) {
         let Member { raft, resends, .. } = &mut self.member;
         raft.report_transit(peer, status.transit);
-        resends.is_congested |= status.is_congested && raft.leader_id() == Some(peer);
+        resends.is_congested |= status.is_congested && raft.node().leader_id() == Some(peer);
     }
 
     /// See [`quorate_raft::Raft::campaign`]. Only the simulator calls it.
@@ -222,15 +227,15 @@ impl Round {
         match output {
             raft::Output::Persist(write) => self.writes.push(write),
             raft::Output::Send(envelope) => self.sends.push(envelope),
-            raft::Output::Apply(group) => self.apply.extend(group.entries),
-            raft::Output::Snapshot(order) => self.orders.push(order),
-            raft::Output::Install(snapshot) => {
+            raft::Output::Apply(entries) => self.apply.extend(entries),
+            raft::Output::Snapshot(SnapshotTask::Install(snapshot)) => {
                 assert!(
                     self.apply.is_empty() && self.install.is_none(),
                     "snapshot {snapshot} must be installed first"
                 );
                 self.install = Some(snapshot);
             }
+            raft::Output::Snapshot(order) => self.orders.push(order),
         }
     }
 }

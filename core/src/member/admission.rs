@@ -16,7 +16,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use crate::types::{NodeId, RequestId, Term};
 
 /// The number of forwarded request IDs that the server remembers per origin.
-pub const FORWARDS: usize = 1 << 16;
+pub const FORWARD_DEDUP_WINDOW: usize = 1 << 16;
 
 /// The forwarded requests that a leader admitted in one term.
 #[derive(Clone, Debug)]

@@ -15,7 +15,7 @@
 use core::time::Duration;
 
 use crate::member::Input;
-use crate::raft::{Envelope, Message};
+use crate::raft::{Custom, Envelope, Message};
 use crate::request::Request;
 use crate::wal::Write;
 
@@ -38,7 +38,9 @@ impl Urgency {
         match input {
             // A forwarded command is a proposal like those of a member's own clients.
             Input::Request(_, Request::Propose(_))
-            | Input::Receive(Envelope { message: Message::Forward { .. }, .. }) => Self::Batched,
+            | Input::Receive(Envelope {
+                message: Message::Custom(Custom::Forward { .. }), ..
+            }) => Self::Batched,
             Input::Applied { facts, .. } if facts.is_empty() => Self::Deferred,
             Input::Tick(_)
             | Input::Receive(_)
@@ -46,11 +48,11 @@ impl Urgency {
             | Input::Persisted(_)
             | Input::Applied { .. }
             | Input::Stored(_)
-            | Input::Captured { .. }
-            | Input::Kept { .. }
+            | Input::ChunkRead { .. }
+            | Input::ChunkWritten { .. }
             | Input::Installed(_)
-            | Input::Runs(..)
-            | Input::CutOff(_) => Self::Immediate,
+            | Input::PeerRelease(..)
+            | Input::Unreachable(_) => Self::Immediate,
         }
     }
 }

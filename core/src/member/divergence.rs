@@ -26,7 +26,7 @@ use core::fmt;
 
 use quorate_raft::Log;
 
-use crate::raft::{Entry, Envelope, LeaseQuestion, Message, Node};
+use crate::raft::{AppendEntries, Custom, Entry, Envelope, LeaseRequest, Message, Node, ReadId};
 use crate::startup::{Leadership, PROOF_TIMEOUTS, Standing};
 use crate::types::{Index, LeaseId, LogId, NodeId, Term, Ticks};
 
@@ -170,8 +170,9 @@ impl DivergenceCheck {
         if self.questioned.is_none_or(|(_, last)| now.0 >= last.0 + timeout.0) {
             self.questioned = Some((self.questioned.map_or(now, |(first, _)| first), now));
             // Clients' requests have higher numbers, and no lease has this ID.
-            let questions = vec![LeaseQuestion { n: 0, lease: LeaseId(0), renew: false }];
-            let message = Message::AskLeases { boot: self.boot, questions };
+            let questions = vec![LeaseRequest { n: 0, lease: LeaseId(0), renew: false }];
+            let message =
+                Message::Custom(Custom::LeaseRequests { boot: self.boot, requests: questions });
             let (from, to, term) = (envelope.to, envelope.from, envelope.term);
             self.question = Some(Envelope { from, to, term, message });
         }
@@ -191,35 +192,39 @@ impl DivergenceCheck {
         }
         let (log, term, last) = (node.log(), node.current_term(), node.log().last());
         match envelope.message {
-            Message::Append { .. } | Message::Heartbeat { .. } | Message::Snapshot { .. }
+            Message::AppendEntries(_)
+            | Message::Heartbeat { .. }
+            | Message::InstallSnapshot { .. }
                 if envelope.term >= term =>
             {
                 self.judge_leader(node, envelope)
             }
-            Message::Append { .. } | Message::Heartbeat { .. } | Message::Snapshot { .. }
+            Message::AppendEntries(_)
+            | Message::Heartbeat { .. }
+            | Message::InstallSnapshot { .. }
                 if self.may_question(node, envelope, now) =>
             {
                 Verdict::QuestionLeader
             }
-            Message::TellLeases { boot, .. }
+            Message::Custom(Custom::LeaseResponses { boot, .. })
                 if boot == self.boot && envelope.term < self.committed_at_start.term =>
             {
                 let (committed, confirmed) = (self.committed_at_start.term, envelope.term);
                 Verdict::Exit(Evidence::ForgottenTerm { committed, confirmed })
             }
-            Message::ReadIndex { boot, index: confirmed, .. }
+            Message::ReadIndexResponse { id: ReadId { session: boot, .. }, index: confirmed }
                 if boot == self.boot && confirmed < self.committed_at_start.index =>
             {
                 let committed = self.committed_at_start.index;
                 Verdict::Exit(Evidence::AheadOfLeader { committed, confirmed })
             }
-            Message::AppendAccepted { matched }
+            Message::AppendAccepted { match_index: matched }
                 if node.is_leader() && envelope.term == term && matched > last.index =>
             {
                 Verdict::Drop(Evidence::UnknownEntry { acknowledged: matched, last: last.index })
             }
             // As leader, this candidate would make the members that are serving exit.
-            Message::RequestPreVote { last: theirs } | Message::RequestVote { last: theirs }
+            Message::PreVote { last_log: theirs } | Message::RequestVote { last_log: theirs }
                 if theirs.is_as_recent_as(last) && contradicts_committed(log, theirs) =>
             {
                 Verdict::Drop(Evidence::OtherEntry(theirs))
@@ -261,7 +266,7 @@ impl IgnoredLeader {
         let is_in_its_term =
             (envelope.from, envelope.term) == (peer, self.term) && node.current_term() <= self.term;
         match envelope.message {
-            Message::RequestPreVote { last } | Message::RequestVote { last } => {
+            Message::PreVote { last_log: last } | Message::RequestVote { last_log: last } => {
                 (last.term == self.term).then_some(Verdict::Drop(evidence))
             }
             Message::Heartbeat { .. } if is_in_its_term && now >= self.until => {
@@ -275,10 +280,15 @@ impl IgnoredLeader {
 /// Whether a leader's message shows no commit in its own term, and a quorum could do without it.
 fn may_be_in_minority(node: &Node, envelope: &Envelope) -> bool {
     let has_committed = match &envelope.message {
-        Message::Append { prev, entries, commit, .. } => (entries.iter().map(Entry::id))
+        Message::AppendEntries(AppendEntries {
+            prev_log: prev,
+            entries,
+            leader_commit: commit,
+            ..
+        }) => (entries.iter().map(Entry::id))
             .chain([*prev])
             .any(|id| id.term == envelope.term && id.index <= *commit),
-        Message::Snapshot { chunk, .. } => chunk.snapshot.term == envelope.term,
+        Message::InstallSnapshot { chunk, .. } => chunk.snapshot.term == envelope.term,
         _ => false,
     };
     !has_committed && node.log().last().term < envelope.term && node.membership().voters.len() > 2
@@ -287,11 +297,15 @@ fn may_be_in_minority(node: &Node, envelope: &Envelope) -> bool {
 fn contradiction_with_leader(log: &Log<Entry>, envelope: &Envelope) -> Option<Evidence> {
     let last = log.last().index;
     let other_entry = match &envelope.message {
-        Message::Heartbeat { commit, .. } if *commit > last => {
+        Message::Heartbeat { leader_commit: commit, .. } if *commit > last => {
             return Some(Evidence::LostEntry { acknowledged: *commit, last });
         }
-        Message::Append { prev, .. } if contradicts_committed(log, *prev) => Some(*prev),
-        Message::Append { entries, .. } => {
+        Message::AppendEntries(AppendEntries { prev_log: prev, .. })
+            if contradicts_committed(log, *prev) =>
+        {
+            Some(*prev)
+        }
+        Message::AppendEntries(AppendEntries { entries, .. }) => {
             let differs = |entry: &&Entry| {
                 contradicts_committed(log, entry.id())
                     || (entry.term == envelope.term && has_other_command(log, entry))
@@ -302,7 +316,7 @@ fn contradiction_with_leader(log: &Log<Entry>, envelope: &Envelope) -> Option<Ev
                 .find(differs)
                 .map(Entry::id)
         }
-        Message::Snapshot { chunk, .. } if contradicts_committed(log, chunk.snapshot) => {
+        Message::InstallSnapshot { chunk, .. } if contradicts_committed(log, chunk.snapshot) => {
             Some(chunk.snapshot)
         }
         _ => None,

@@ -21,7 +21,7 @@ use prost::Message as _;
 use super::Member;
 use crate::api::wire::Command;
 use crate::api::wire::command::Action;
-use crate::raft::Message;
+use crate::raft::Custom;
 use crate::request::{self, requester_of};
 use crate::types::{NodeId, RequestId, Term};
 
@@ -32,10 +32,10 @@ impl Member {
         let Some(id) = genuine else { return };
         if !self.leads_term(term) {
             if self.admission.never_admitted(term, id) {
-                self.raft.send_custom(from, Message::Returned { term, command });
+                self.raft.send_custom(from, Custom::Returned { term, command });
             }
         } else if !self.is_overloaded() && is_valid(&command) && self.admission.admit(term, id) {
-            if self.raft.is_transferring() {
+            if self.raft.node().is_transferring() {
                 self.held_forwards.push_back((from, term, command));
             } else {
                 self.append(command);
@@ -45,13 +45,13 @@ impl Member {
 
     /// Whether this member leads that term. Once it does not, it never will again.
     fn leads_term(&self, term: Term) -> bool {
-        self.raft.is_leader() && self.raft.current_term() == term
+        self.raft.node().is_leader() && self.raft.node().current_term() == term
     }
 
     /// Requeues a returned command for the next leader. `term` is over, even if this member has not
     /// seen a later one yet.
     pub(super) fn on_returned(&mut self, term: Term, command: Bytes) {
-        let own = |id: &RequestId| (id.member, id.boot) == (self.raft.id(), self.boot);
+        let own = |id: &RequestId| (id.member, id.boot) == (self.raft.node().id(), self.boot);
         let Some(RequestId { n, .. }) = requester_of(&command).filter(own) else { return };
         let Some(pending) = self.pending.get_mut(n) else { return };
         if pending.proposed == Some(term) && is_valid(&command) {
@@ -64,14 +64,14 @@ impl Member {
     /// Releases the forwards held during a leadership transfer. They are proposed if it failed, and
     /// returned to their origin otherwise.
     pub(super) fn release_held(&mut self) {
-        if self.held_forwards.is_empty() || self.raft.is_transferring() {
+        if self.held_forwards.is_empty() || self.raft.node().is_transferring() {
             return;
         }
         for (from, term, command) in core::mem::take(&mut self.held_forwards) {
             if self.leads_term(term) {
                 self.append(command);
             } else {
-                self.raft.send_custom(from, Message::Returned { term, command });
+                self.raft.send_custom(from, Custom::Returned { term, command });
             }
         }
     }

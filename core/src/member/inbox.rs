@@ -12,7 +12,7 @@
 
 use crate::limits::Load;
 use crate::member::Input;
-use crate::raft::{Entry, Envelope, LeaseAnswer, LeaseQuestion, Message};
+use crate::raft::{AppendEntries, Custom, Entry, Envelope, LeaseRequest, LeaseResponse, Message};
 
 /// The server's inbox limit, which is far above what healthy members have in flight.
 pub const INBOX_BYTES: usize = 64 << 20;
@@ -81,27 +81,34 @@ impl Load {
 
 pub(crate) fn load(envelope: &Envelope) -> Load {
     let payload = match &envelope.message {
-        Message::Append { entries, .. } => {
+        Message::AppendEntries(AppendEntries { entries, .. }) => {
             entries.iter().map(|entry| size_of::<Entry>() + entry.command.len()).sum()
         }
-        Message::Forward { command } | Message::Returned { command, .. } => command.len(),
-        Message::Snapshot { chunk, .. } | Message::State { chunk, .. } => chunk.bytes.len(),
-        Message::AskLeases { questions, .. } => questions.len() * size_of::<LeaseQuestion>(),
-        Message::TellLeases { answers, .. } => answers.len() * size_of::<LeaseAnswer>(),
-        Message::RequestPreVote { .. }
-        | Message::PreVote { .. }
+        Message::Custom(Custom::Forward { command })
+        | Message::Custom(Custom::Returned { command, .. }) => command.len(),
+        Message::InstallSnapshot { chunk, .. } | Message::RecoveryChunk { chunk, .. } => {
+            chunk.bytes.len()
+        }
+        Message::Custom(Custom::LeaseRequests { requests: questions, .. }) => {
+            questions.len() * size_of::<LeaseRequest>()
+        }
+        Message::Custom(Custom::LeaseResponses { responses: answers, .. }) => {
+            answers.len() * size_of::<LeaseResponse>()
+        }
+        Message::PreVote { .. }
+        | Message::PreVoteResponse { .. }
         | Message::RequestVote { .. }
-        | Message::Vote { .. }
+        | Message::RequestVoteResponse { .. }
         | Message::AppendAccepted { .. }
         | Message::AppendRejected { .. }
         | Message::Heartbeat { .. }
-        | Message::HeartbeatEcho { .. }
-        | Message::AskReadIndex { .. }
+        | Message::HeartbeatResponse { .. }
         | Message::ReadIndex { .. }
-        | Message::SnapshotKept { .. }
-        | Message::SnapshotRefused { .. }
-        | Message::AskState { .. }
-        | Message::StateKept { .. }
+        | Message::ReadIndexResponse { .. }
+        | Message::SnapshotAck { .. }
+        | Message::SnapshotRejected { .. }
+        | Message::RecoveryRequest { .. }
+        | Message::RecoveryAck { .. }
         | Message::TimeoutNow => 0,
     };
     Load { inputs: 1, bytes: size_of::<Envelope>() + payload }
@@ -118,7 +125,7 @@ mod tests {
             from: NodeId(1),
             to: NodeId(2),
             term: Term(1),
-            message: Message::Forward { command: alloc::vec![0; length].into() },
+            message: Message::Custom(Custom::Forward { command: alloc::vec![0; length].into() }),
         };
         let mut inbox = Inbox::new(1000);
         assert_eq!(inbox.admit(&forward(1 << 20)), Ok(()), "nothing else waits");

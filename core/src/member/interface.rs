@@ -9,7 +9,7 @@ use core::fmt;
 use crate::api::Unavailable;
 use crate::raft::{self, Envelope};
 use crate::request::Request;
-use crate::snap::{Chunk, ChunkResult, IncomingId, OutgoingId};
+use crate::snap::{Chunk, ChunkOutcome, IncomingId, OutgoingId};
 use crate::store::Fact;
 use crate::types::{Index, LeaseLife, LogId, NodeId, RequestId, Ticks};
 use crate::version::Release;
@@ -35,28 +35,28 @@ pub enum Input {
     },
     /// The backend is durable up to this index, so a restart no longer needs earlier entries.
     Stored(Index),
-    /// A snapshot chunk, as requested by [`Order::Capture`](crate::snap::Order::Capture).
-    Captured {
+    /// A snapshot chunk, as requested by [`SnapshotTask::Read`](crate::snap::SnapshotTask::Read).
+    ChunkRead {
         /// For which outgoing snapshot.
-        outgoing: OutgoingId,
+        id: OutgoingId,
         /// The chunk.
         chunk: Chunk,
     },
-    /// The result of the last [`Order::Keep`](crate::snap::Order::Keep).
-    Kept {
+    /// The result of the last [`SnapshotTask::Write`](crate::snap::SnapshotTask::Write).
+    ChunkWritten {
         /// Which incoming snapshot.
-        incoming: IncomingId,
+        id: IncomingId,
         /// The result.
-        kept: ChunkResult,
+        outcome: ChunkOutcome,
     },
     /// The backend was durably replaced by a snapshot. [`Input::Applied`] has already reported the
     /// replacement of the in-memory store.
     Installed(LogId),
     /// A member, possibly this one, reported its release. `None` means an early release that does
     /// not report it.
-    Runs(NodeId, Option<Release>),
+    PeerRelease(NodeId, Option<Release>),
     /// The last connection to this peer has closed.
-    CutOff(NodeId),
+    Unreachable(NodeId),
 }
 
 /// An action for the driver, which executes outputs in order.
@@ -72,12 +72,6 @@ pub enum Output {
     Reply(RequestId, Unavailable),
     /// The requested leadership transfer has completed.
     Moved(RequestId),
-}
-
-impl From<raft::Output> for Output {
-    fn from(output: raft::Output) -> Self {
-        Self::Raft(output)
-    }
 }
 
 impl fmt::Display for Input {
@@ -99,12 +93,12 @@ impl fmt::Display for Input {
             Self::Persisted(receipt) => write!(f, "durable w{}", receipt.number()),
             Self::Applied { id, .. } => write!(f, "applied {id}"),
             Self::Stored(index) => write!(f, "stored {index}"),
-            Self::Captured { outgoing, chunk } => write!(f, "captured {outgoing}: {chunk}"),
-            Self::Kept { incoming, kept } => write!(f, "kept {incoming}: {kept}"),
+            Self::ChunkRead { id, chunk } => write!(f, "captured {id}: {chunk}"),
+            Self::ChunkWritten { id, outcome } => write!(f, "kept {id}: {outcome}"),
             Self::Installed(snapshot) => write!(f, "installed {snapshot}"),
-            Self::Runs(member, Some(release)) => write!(f, "{member} runs {release}"),
-            Self::CutOff(member) => write!(f, "{member} is cut off"),
-            Self::Runs(member, None) => write!(f, "{member} runs an early release"),
+            Self::PeerRelease(member, Some(release)) => write!(f, "{member} runs {release}"),
+            Self::Unreachable(member) => write!(f, "{member} is cut off"),
+            Self::PeerRelease(member, None) => write!(f, "{member} runs an early release"),
         }
     }
 }

@@ -64,19 +64,19 @@ mod timers;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::num::NonZeroUsize;
 
 use bytes::Bytes;
 use prost::Message as _;
 
 use self::calls::Calls;
-use self::promotion::LEASES_PER_STEP;
+pub(super) use self::promotion::LEASES_PER_STEP;
 use self::rounds::{Batch, Call, Caller, Rounds};
 use self::timers::{CHECKPOINTS_PER_ENTRY, Renewal, Timers};
+use super::{Config, LEASE_READS};
 use super::{Member, Output};
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, LeaseCheckpoint, LeaseRemaining};
-use crate::raft::{LeaseAnswer, LeaseQuestion, Message, Reader};
+use crate::raft::{Custom, LeaseRequest, LeaseResponse, ReadId};
 use crate::store::Fact;
 use crate::types::{Index, LeaseCounts, LeaseId, LeaseLife, NodeId, Term, Ticks};
 
@@ -96,7 +96,7 @@ pub struct Leases {
     /// Renewals waiting for an expiry or a checkpoint reset to be applied.
     parked: BTreeMap<LeaseId, BTreeSet<Caller>>,
     /// Unsent responses to peers, by member and boot ID.
-    responses: BTreeMap<(NodeId, u64), Vec<LeaseAnswer>>,
+    responses: BTreeMap<(NodeId, u64), Vec<LeaseResponse>>,
     counts: LeaseCounts,
     /// The grace period that a new leader adds to every lease (LE-7), and the time limit of a
     /// round.
@@ -104,17 +104,17 @@ pub struct Leases {
 }
 
 impl Leases {
-    pub fn new(election_timeout: Ticks, interval: Ticks) -> Self {
+    pub fn new(config: &Config) -> Self {
         Self {
             facts: Vec::new(),
-            timers: Timers::new(interval),
-            promotion_step: LEASES_PER_STEP,
+            timers: Timers::new(config.lease_checkpoint_interval),
+            promotion_step: config.lease_promotion_step.get(),
             rounds: Rounds::default(),
             calls: Calls::default(),
             parked: BTreeMap::new(),
             responses: BTreeMap::new(),
             counts: LeaseCounts::default(),
-            election_timeout,
+            election_timeout: config.raft.election_timeout,
         }
     }
 
@@ -166,14 +166,6 @@ impl Leases {
 }
 
 impl Member {
-    /// Overrides how many leases a new leader visits in one step, so that tests with few leases
-    /// take several steps.
-    #[must_use]
-    pub fn with_lease_step(mut self, leases: NonZeroUsize) -> Self {
-        self.leases.promotion_step = leases.get();
-        self
-    }
-
     /// Runs all lease work that is due. The next Raft flush emits its proposals and messages.
     pub(super) fn process_leases(&mut self) {
         for fact in core::mem::take(&mut self.leases.facts) {
@@ -185,13 +177,13 @@ impl Member {
             self.send_lease_requests();
         }
         self.advance_lease_rounds();
-        if self.raft.is_leader()
+        if self.raft.node().is_leader()
             && let Some(round) = self.leases.rounds.start(self.now)
         {
-            self.raft.read_index(Reader::Leases { round });
+            self.raft.read_index(ReadId { session: LEASE_READS, sequence: round });
         }
         self.send_lease_responses();
-        for (n, life) in self.leases.calls.take_ready(self.raft.last_applied()) {
+        for (n, life) in self.leases.calls.take_ready(self.raft.node().last_applied()) {
             self.reply_to_lease_client(n, life);
         }
     }
@@ -199,25 +191,25 @@ impl Member {
     /// Whether [`Member::process_leases`] should run again in this flush.
     pub(super) fn has_lease_work(&self) -> bool {
         let rounds = &self.leases.rounds;
-        rounds.should_start() || rounds.has_ready(self.raft.last_applied())
+        rounds.should_start() || rounds.has_ready(self.raft.node().last_applied())
     }
 
     /// Whether any lease work is waiting for the applied index to advance.
     pub(super) fn leases_await_store(&self) -> bool {
         let Leases { rounds, calls, timers, .. } = &self.leases;
         let awaits_promotion =
-            self.raft.is_leader() && !timers.is_primary(self.raft.current_term());
+            self.raft.node().is_leader() && !timers.is_primary(self.raft.node().current_term());
         awaits_promotion || rounds.await_store() || calls.await_store()
     }
 
     fn advance_lease_rounds(&mut self) {
-        if !self.raft.is_transferring() {
+        if !self.raft.node().is_transferring() {
             self.leases.rounds.resume();
             if self.leases.timers.is_check_due(self.now) && !self.is_overloaded() {
                 self.check_leases();
             }
         }
-        for batch in self.leases.rounds.take_ready(self.raft.last_applied()) {
+        for batch in self.leases.rounds.take_ready(self.raft.node().last_applied()) {
             self.handle_lease_batch(batch);
         }
     }
@@ -228,21 +220,21 @@ impl Member {
         from: NodeId,
         term: Term,
         boot: u64,
-        requests: &[LeaseQuestion],
+        requests: &[LeaseRequest],
     ) {
-        if term != self.raft.current_term() || !self.raft.is_leader() {
+        if term != self.raft.node().current_term() || !self.raft.node().is_leader() {
             return;
         }
-        for LeaseQuestion { n, lease, renew } in requests.iter().copied() {
+        for LeaseRequest { n, lease, renew } in requests.iter().copied() {
             let caller = Caller::Peer { node: from, boot, n };
             self.leases.rounds.call(Call::new(caller, lease, renew, self.now));
         }
     }
 
     /// Handles the leader's responses, which reflect its state at applied index `index`.
-    pub(super) fn on_lease_responses(&mut self, index: Index, responses: &[LeaseAnswer]) {
-        let applied = self.raft.last_applied();
-        for LeaseAnswer { n, life } in responses.iter().copied() {
+    pub(super) fn on_lease_responses(&mut self, index: Index, responses: &[LeaseResponse]) {
+        let applied = self.raft.node().last_applied();
+        for LeaseResponse { n, life } in responses.iter().copied() {
             if self.leases.calls.handle_response(n, life, index, applied) {
                 self.reply_to_lease_client(n, life);
             }
@@ -251,7 +243,7 @@ impl Member {
 
     pub(super) fn retry_lease_requests(&mut self) {
         // The leader's local requests do not cross the network, so they cannot be lost.
-        if !self.raft.is_leader() {
+        if !self.raft.node().is_leader() {
             self.leases.calls.retry_overdue(self.now);
         }
     }
@@ -281,7 +273,7 @@ impl Member {
     /// Counts an expiry, unless it was applied before promotion and so came from an earlier leader.
     fn count_expiry(&mut self, fact: &Fact) {
         if matches!(fact, Fact::LeaseExpired(_))
-            && self.leases.timers.is_primary(self.raft.current_term())
+            && self.leases.timers.is_primary(self.raft.node().current_term())
         {
             self.leases.counts.expired += 1;
         }
@@ -289,9 +281,9 @@ impl Member {
 
     /// Makes the leader primary once it has applied all entries of earlier terms.
     fn maybe_promote(&mut self) {
-        let term = self.raft.current_term();
-        let Some(own) = self.raft.noop_index() else { return };
-        if self.raft.last_applied() >= own && !self.leases.timers.is_primary(term) {
+        let term = self.raft.node().current_term();
+        let Some(own) = self.raft.node().noop_index() else { return };
+        if self.raft.node().last_applied() >= own && !self.leases.timers.is_primary(term) {
             self.leases.timers.promote(term, self.now, self.leases.election_timeout);
         }
     }
@@ -305,23 +297,23 @@ impl Member {
     }
 
     fn send_lease_requests(&mut self) {
-        let Some(leader) = self.raft.leader_id() else { return };
+        let Some(leader) = self.raft.node().leader_id() else { return };
         let requests = self.leases.calls.take_unsent(self.now);
-        if leader != self.raft.id() {
+        if leader != self.raft.node().id() {
             if requests.is_empty() {
                 return; // All of the requests have timed out.
             }
             let boot = self.boot;
-            return self.raft.send_custom(leader, Message::AskLeases { boot, questions: requests });
+            return self.raft.send_custom(leader, Custom::LeaseRequests { boot, requests });
         }
-        for LeaseQuestion { n, lease, renew } in requests {
+        for LeaseRequest { n, lease, renew } in requests {
             self.leases.rounds.call(Call::new(Caller::Local(n), lease, renew, self.now));
         }
     }
 
     /// Serves a batch whose round is confirmed and whose read index is applied.
     fn handle_lease_batch(&mut self, mut batch: Batch) {
-        if self.raft.is_transferring() {
+        if self.raft.node().is_transferring() {
             // A leadership transfer blocks proposals, so postpone only the work that needs an
             // entry. Other renewals must proceed: if the transfer fails, no new leader extends
             // their leases.
@@ -378,24 +370,23 @@ impl Member {
     fn respond(&mut self, caller: Caller, life: Option<LeaseLife>) {
         match caller {
             Caller::Local(n) => {
-                let applied = self.raft.last_applied();
+                let applied = self.raft.node().last_applied();
                 if self.leases.calls.handle_response(n, life, applied, applied) {
                     self.reply_to_lease_client(n, life);
                 }
             }
             Caller::Peer { node, boot, n } => {
                 let responses = self.leases.responses.entry((node, boot)).or_default();
-                responses.push(LeaseAnswer { n, life });
+                responses.push(LeaseResponse { n, life });
             }
         }
     }
 
     fn send_lease_responses(&mut self) {
-        let index = self.raft.last_applied();
+        let index = self.raft.node().last_applied();
         while let Some(((node, boot), responses)) = self.leases.responses.pop_first() {
             for responses in responses.chunks(RESPONSES_PER_MESSAGE).map(<[_]>::to_vec) {
-                self.raft
-                    .send_custom(node, Message::TellLeases { boot, index, answers: responses });
+                self.raft.send_custom(node, Custom::LeaseResponses { boot, index, responses });
             }
         }
     }
@@ -420,7 +411,7 @@ impl Member {
     pub(super) fn propose_internal(&mut self, action: Action) {
         let command = Command { member: 0, boot: 0, n: 0, caller: None, action: Some(action) };
         let appended = self.raft.propose(Bytes::from(command.encode_to_vec()));
-        assert!(appended.is_some(), "only the leader proposes internal commands");
+        assert!(appended.is_ok(), "only the leader proposes internal commands");
     }
 }
 

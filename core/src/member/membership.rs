@@ -34,6 +34,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::Member;
+use super::followers;
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, Voters};
 use crate::quorum::Configuration;
@@ -159,13 +160,13 @@ impl Member {
 
     /// Takes the next step toward the desired voters, if a change may start now.
     pub(super) fn reconcile_membership(&mut self) {
-        let may_change = self.raft.can_change_membership()
+        let may_change = self.raft.node().can_change_membership()
             && self.has_applied_all_until(self.membership.last_proposed);
         if !self.membership.needs_reconcile || !may_change {
             return;
         }
-        let current = self.raft.membership();
-        if !current.counts(self.raft.id()) {
+        let current = self.raft.node().membership();
+        if !current.counts(self.raft.node().id()) {
             // A removed member can be elected if the others lacked the entry that removes it.
             return self.transfer_to_any(&current.voters.clone());
         }
@@ -181,7 +182,7 @@ impl Member {
     }
 
     fn next_step(&self, current: &Configuration) -> Step {
-        let own = self.raft.id();
+        let own = self.raft.node().id();
         if current.is_joint() {
             let next = Configuration::of(current.voters.iter().copied());
             return if next.voters.contains(&own) {
@@ -190,7 +191,7 @@ impl Member {
                 Step::Transfer(next.voters)
             };
         }
-        let is_ready = |node, started| started && self.raft.has_caught_up(node);
+        let is_ready = |node, started| started && self.raft.node().has_caught_up(node);
         let mut voters = self.membership.desired_voters(current, is_ready);
         if !voters.contains(&own) {
             // Make all other changes first, because the successor may be a new member.
@@ -203,7 +204,7 @@ impl Member {
         if voters == current.voters {
             return Step::Wait; // A new member is still catching up.
         }
-        let is_active = |node| self.raft.answering().any(|active| active == node);
+        let is_active = |node| followers::responsive(self.raft.node()).any(|active| active == node);
         if !Configuration::of(voters.iter().copied()).is_quorum(is_active) {
             return Step::Wait; // The new voters could not commit.
         }
@@ -216,8 +217,9 @@ impl Member {
             return;
         }
         self.membership.next_transfer = Ticks(self.now.0 + 2 * self.election_timeout.0);
-        let is_eligible = |node| successors.contains(&node) && self.raft.is_voter(node);
-        if let Some(target) = self.raft.best_successor(is_eligible) {
+        let is_eligible =
+            |node| successors.contains(&node) && self.raft.node().membership().counts(node);
+        if let Some(target) = self.raft.node().best_successor(is_eligible) {
             self.raft.transfer_leadership(target);
         }
     }
@@ -226,8 +228,8 @@ impl Member {
     /// active and caught-up members, which its validation needs at apply time.
     pub(super) fn append(&mut self, command: Bytes) {
         if !changes_members(&command) {
-            self.raft.propose(command);
-        } else if let Some(id) = self.raft.propose(self.with_peer_status(&command)) {
+            _ = self.raft.propose(command);
+        } else if let Ok(id) = self.raft.propose(self.with_peer_status(&command)) {
             self.membership.last_proposed = id;
         }
     }
@@ -237,8 +239,10 @@ impl Member {
         if let Some(Action::MemberChange(change)) = &mut command.action {
             let ids = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(|node| node.0).collect();
             // A paused member may be unable to catch up, so a quorum must not come to depend on it.
-            change.heard = ids(&mut self.raft.heard().filter(|id| !self.disks.is_paused(*id)));
-            change.in_step = ids(&mut self.raft.in_step());
+            change.heard =
+                ids(&mut followers::active(self.raft.node())
+                    .filter(|id| !self.disks.is_paused(*id)));
+            change.in_step = ids(&mut followers::promotable(self.raft.node()));
         }
         Bytes::from(command.encode_to_vec())
     }

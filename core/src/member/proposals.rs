@@ -27,8 +27,9 @@ use bytes::Bytes;
 
 use super::{Member, Output, RETRY_INTERVAL};
 use crate::entry::Entry;
-use crate::raft::{self, Message};
+use crate::raft::{self, Custom};
 use crate::request::{Request, changes_members, requester_of};
+use crate::snap::SnapshotTask;
 use crate::types::{Term, Ticks};
 
 /// The interval between scans for forwards to resend.
@@ -105,24 +106,26 @@ impl Pending {
 impl Member {
     /// Proposes or forwards the queued commands, if a leader can accept them.
     pub(super) fn send_unsent(&mut self) {
-        let term = self.raft.current_term();
-        let must_wait = self.raft.is_transferring() || term <= self.ended_term;
-        let Some(leader) = self.raft.leader_id().filter(|_| !must_wait) else { return };
+        let term = self.raft.node().current_term();
+        let must_wait = self.raft.node().is_transferring() || term <= self.ended_term;
+        let Some(leader) = self.raft.node().leader_id().filter(|_| !must_wait) else { return };
         while let Some((n, command)) = self.unsent.pop_first() {
             let Some(pending) = self.pending.get_mut(n) else { continue };
             pending.propose(term, command.clone(), self.now);
-            if leader == self.raft.id() {
+            if leader == self.raft.node().id() {
                 self.append(command);
             } else {
-                self.raft.send_custom(leader, Message::Forward { command });
+                self.raft.send_custom(leader, Custom::Forward { command });
             }
         }
     }
 
     /// Resends forwards that may have been lost.
     pub(super) fn resend_forwards(&mut self) {
-        let (now, term) = (self.now, self.raft.current_term());
-        let Some(leader) = self.raft.leader_id().filter(|leader| *leader != self.raft.id()) else {
+        let (now, term) = (self.now, self.raft.node().current_term());
+        let Some(leader) =
+            self.raft.node().leader_id().filter(|leader| *leader != self.raft.node().id())
+        else {
             return;
         };
         if !self.raft.is_hard_state_durable() {
@@ -142,7 +145,7 @@ impl Member {
         *budget = (*budget + RESEND_BYTES).min(MAX_RESEND_BYTES);
         for (_, pending) in self.pending.iter_mut().filter(|(_, it)| it.proposed == Some(term)) {
             if let Some(command) = pending.take_resend(now, budget) {
-                self.raft.send_custom(leader, Message::Forward { command });
+                self.raft.send_custom(leader, Custom::Forward { command });
             }
         }
     }
@@ -153,10 +156,10 @@ impl Member {
         let unsent_before = self.unsent.len();
         for output in outputs {
             match output {
-                Output::Raft(raft::Output::Apply(group)) => {
-                    group.entries.iter().for_each(|entry| self.on_committed(entry));
+                Output::Raft(raft::Output::Apply(entries)) => {
+                    entries.iter().for_each(|entry| self.on_committed(entry));
                 }
-                Output::Raft(raft::Output::Install(snapshot)) => {
+                Output::Raft(raft::Output::Snapshot(SnapshotTask::Install(snapshot))) => {
                     self.disable_retries(snapshot.term);
                 }
                 Output::Raft(
@@ -180,7 +183,7 @@ impl Member {
             self.propose_again(entry.term);
         }
         let own = requester_of(&entry.command)
-            .filter(|id| (id.member, id.boot) == (self.raft.id(), self.boot));
+            .filter(|id| (id.member, id.boot) == (self.raft.node().id(), self.boot));
         let Some(id) = own else { return };
         if !changes_members(&entry.command) {
             self.pending.remove(id.n);

@@ -29,20 +29,24 @@ impl Member {
     /// Starts a transfer. Resigning succeeds immediately on a member that is not the leader.
     pub(super) fn on_transfer_request(&mut self, n: u64, goal: Goal) {
         let target = match goal {
-            Goal::To(_) if !self.raft.is_leader() => Err(Unavailable::NotLeader),
-            Goal::To(target) if !self.raft.is_voter(target) => Err(Unavailable::BadTransferee),
+            Goal::To(_) if !self.raft.node().is_leader() => Err(Unavailable::NotLeader),
+            Goal::To(target) if !self.raft.node().membership().counts(target) => {
+                Err(Unavailable::BadTransferee)
+            }
             Goal::To(target) => Ok(target),
-            Goal::Away if !self.raft.is_leader() => Ok(self.raft.id()),
-            Goal::Away if self.raft.is_only_voter() => Ok(self.raft.id()),
+            Goal::Away if !self.raft.node().is_leader() => Ok(self.raft.node().id()),
+            Goal::Away if self.raft.node().is_only_voter() => Ok(self.raft.node().id()),
             Goal::Away => {
-                let is_voter = |node| self.raft.is_voter(node);
+                let is_voter = |node| self.raft.node().membership().counts(node);
                 let has_space = |node| is_voter(node) && !self.disks.is_full(node);
-                let target = self.raft.best_successor(has_space);
-                target.or_else(|| self.raft.best_successor(is_voter)).ok_or(Unavailable::Unhealthy)
+                let target = self.raft.node().best_successor(has_space);
+                target
+                    .or_else(|| self.raft.node().best_successor(is_voter))
+                    .ok_or(Unavailable::Unhealthy)
             }
         };
         match target {
-            Ok(target) if target == self.raft.id() => {
+            Ok(target) if target == self.raft.node().id() => {
                 self.pending.remove(n);
                 self.replies.push(Output::Moved(self.id(n)));
             }
@@ -59,7 +63,7 @@ impl Member {
 
     /// Responds to the requests whose goal is reached.
     pub(super) fn complete_transfers(&mut self) {
-        for n in self.transfers.fulfilled(self.raft.id(), self.raft.leader_id()) {
+        for n in self.transfers.fulfilled(self.raft.node().id(), self.raft.node().leader_id()) {
             self.pending.remove(n);
             self.replies.push(Output::Moved(self.id(n)));
         }

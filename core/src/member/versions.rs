@@ -1,6 +1,6 @@
 //! Keeps the cluster version in line with the releases that the members run (CL-15).
 //!
-//! Each member reports its release to its peers (`Input::Runs`). Once per second, the leader checks
+//! Each member reports its release to its peers (`Input::PeerRelease`). Once per second, the leader checks
 //! whether the reports change the cluster version. If so, it proposes an entry with what it
 //! observed, and the store decides (`version.rs`).
 //!
@@ -11,6 +11,7 @@
 use alloc::collections::BTreeSet;
 
 use super::Member;
+use super::followers;
 use crate::api::wire::command::Action;
 use crate::store::Fact;
 use crate::types::{LogId, NodeId, Ticks};
@@ -66,10 +67,10 @@ impl Member {
         }
         self.versions.next_check = Ticks(self.now.0 + CHECK_INTERVAL.0);
         let knows_version = self.has_applied_all_until(self.versions.last_proposed);
-        if !knows_version || !self.raft.can_change_membership() {
+        if !knows_version || !self.raft.node().can_change_membership() {
             return;
         }
-        let active: BTreeSet<NodeId> = self.raft.answering().collect();
+        let active: BTreeSet<NodeId> = followers::responsive(self.raft.node()).collect();
         let Versions { cluster, reported, .. } = &self.versions;
         let running = reported.running(self.membership.listed(), |member| active.contains(&member));
         let changes = |running: &Running| cluster.updated_for(*running) != *cluster;

@@ -11,8 +11,9 @@ use core::fmt;
 
 use prost::Message as _;
 
-use super::{Entry, Envelope, LeaseAnswer, LeaseQuestion, Message};
+use super::{Entry, Envelope, LeaseRequest, LeaseResponse, Message};
 use crate::api::wire::{self, envelope::Message as Wire};
+use crate::raft::{AppendEntries, Custom, ReadId};
 use crate::request::LARGEST_REQUEST_BYTES;
 use crate::snap::{Chunk, OutgoingId};
 use crate::types::{Index, LeaseId, LeaseLife, LogId, NodeId, Seconds, Term};
@@ -39,86 +40,109 @@ pub enum CodecError {
     Altered,
 }
 
-impl Envelope {
-    /// Appends the wire form to `out`.
-    pub fn encode(&self, out: &mut Vec<u8>) {
-        let wire = wire::Envelope {
-            from: self.from.0,
-            to: self.to.0,
-            term: self.term.0,
-            message: Some(to_wire(&self.message)),
-        };
-        out.reserve(wire.encoded_len());
-        wire.encode_raw(out);
-    }
+/// Appends the wire form of an envelope to `out`.
+pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) {
+    let wire = wire::Envelope {
+        from: envelope.from.0,
+        to: envelope.to.0,
+        term: envelope.term.0,
+        message: Some(to_wire(&envelope.message)),
+    };
+    out.reserve(wire.encoded_len());
+    wire.encode_raw(out);
+}
 
-    /// Decodes and validates one envelope that spans all of `bytes`.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let wire = wire::Envelope::decode(bytes).map_err(CodecError::Malformed)?;
-        let term = term(wire.term)?;
-        let message = from_wire(wire.message.ok_or(CodecError::Empty)?, term)?;
-        Ok(Self { from: NodeId(wire.from), to: NodeId(wire.to), term, message })
-    }
+/// Decodes and validates one envelope that spans all of `bytes`.
+pub fn decode(bytes: &[u8]) -> Result<Envelope, CodecError> {
+    let wire = wire::Envelope::decode(bytes).map_err(CodecError::Malformed)?;
+    let term = term(wire.term)?;
+    let message = from_wire(wire.message.ok_or(CodecError::Empty)?, term)?;
+    Ok(Envelope { from: NodeId(wire.from), to: NodeId(wire.to), term, message })
 }
 
 fn to_wire(message: &Message) -> Wire {
     match message {
-        Message::RequestPreVote { last } => Wire::RequestPreVote(candidacy(*last)),
-        Message::PreVote { granted, term } => {
-            Wire::PreVote(wire::Ballot { granted: *granted, term: term.0 })
+        Message::PreVote { last_log: last } => Wire::PreVote(candidacy(*last)),
+        Message::PreVoteResponse { vote_granted: granted, proposed_term: term } => {
+            Wire::PreVoteResponse(wire::Ballot { granted: *granted, term: term.0 })
         }
-        Message::RequestVote { last } => Wire::RequestVote(candidacy(*last)),
-        Message::Vote { granted } => Wire::Vote(wire::Ballot { granted: *granted, term: 0 }),
-        Message::Append { prev, entries, commit, quiet } => Wire::Append(wire::Append {
+        Message::RequestVote { last_log: last } => Wire::RequestVote(candidacy(*last)),
+        Message::RequestVoteResponse { vote_granted: granted } => {
+            Wire::RequestVoteResponse(wire::Ballot { granted: *granted, term: 0 })
+        }
+        Message::AppendEntries(AppendEntries {
+            prev_log: prev,
+            entries,
+            leader_commit: commit,
+            commit_only,
+        }) => Wire::AppendEntries(wire::AppendEntries {
             prev_index: prev.index.0,
             prev_term: prev.term.0,
             entries: entries.iter().map(entry_to_wire).collect(),
             commit: commit.0,
-            quiet: *quiet,
+            commit_only: *commit_only,
         }),
-        Message::AppendAccepted { matched } => {
+        Message::AppendAccepted { match_index: matched } => {
             Wire::AppendAccepted(wire::AppendAccepted { matched: matched.0 })
         }
-        Message::AppendRejected { prev, hint } => Wire::AppendRejected(wire::AppendRejected {
-            prev_index: prev.0,
-            hint_index: hint.index.0,
-            hint_term: hint.term.0,
-        }),
-        Message::Heartbeat { commit, round, settled } => {
+        Message::AppendRejected { prev_log_index: prev, hint } => {
+            Wire::AppendRejected(wire::AppendRejected {
+                prev_index: prev.0,
+                hint_index: hint.index.0,
+                hint_term: hint.term.0,
+            })
+        }
+        Message::Heartbeat {
+            leader_commit: commit,
+            read_round: round,
+            replicated_index: settled,
+        } => {
             Wire::Heartbeat(wire::Heartbeat { commit: commit.0, round: *round, settled: settled.0 })
         }
-        Message::HeartbeatEcho { round } => {
-            Wire::HeartbeatEcho(wire::HeartbeatEcho { round: *round })
+        Message::HeartbeatResponse { read_round: round } => {
+            Wire::HeartbeatResponse(wire::HeartbeatResponse { round: *round })
         }
-        Message::Forward { command } => Wire::Forward(wire::Forward { command: command.clone() }),
-        Message::Returned { term, command } => {
+        Message::Custom(Custom::Forward { command }) => {
+            Wire::Forward(wire::Forward { command: command.clone() })
+        }
+        Message::Custom(Custom::Returned { term, command }) => {
             Wire::Returned(wire::Returned { term: term.0, command: command.clone() })
         }
-        Message::AskReadIndex { boot, round } => {
-            Wire::AskReadIndex(wire::AskReadIndex { boot: *boot, round: *round })
+        Message::ReadIndex { id: ReadId { session: boot, sequence: round } } => {
+            Wire::ReadIndex(wire::ReadIndex { boot: *boot, round: *round })
         }
-        Message::ReadIndex { boot, round, index } => {
-            Wire::ReadIndex(wire::ReadIndex { boot: *boot, round: *round, index: index.0 })
+        Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, index } => {
+            Wire::ReadIndexResponse(wire::ReadIndexResponse {
+                boot: *boot,
+                round: *round,
+                index: index.0,
+            })
         }
-        Message::AskLeases { boot, questions } => {
-            let questions = questions.iter().map(lease_request_to_wire).collect();
-            Wire::AskLeases(wire::AskLeases { boot: *boot, questions })
+        Message::Custom(Custom::LeaseRequests { boot, requests }) => {
+            let requests = requests.iter().map(lease_request_to_wire).collect();
+            Wire::LeaseRequests(wire::LeaseRequests { boot: *boot, requests })
         }
-        Message::TellLeases { boot, index, answers } => {
-            let answers = answers.iter().map(lease_response_to_wire).collect();
-            Wire::TellLeases(wire::TellLeases { boot: *boot, index: index.0, answers })
+        Message::Custom(Custom::LeaseResponses { boot, index, responses }) => {
+            let responses = responses.iter().map(lease_response_to_wire).collect();
+            Wire::LeaseResponses(wire::LeaseResponses { boot: *boot, index: index.0, responses })
         }
-        Message::Snapshot { outgoing, chunk } => Wire::Snapshot(chunk_to_wire(*outgoing, chunk)),
-        Message::SnapshotKept { outgoing, end } => {
-            Wire::SnapshotKept(wire::SnapshotKept { outgoing: outgoing.0, end: *end })
+        Message::InstallSnapshot { id: outgoing, chunk } => {
+            Wire::InstallSnapshot(chunk_to_wire(*outgoing, chunk))
         }
-        Message::SnapshotRefused { outgoing } => {
-            Wire::SnapshotRefused(wire::SnapshotRefused { outgoing: outgoing.0 })
+        Message::SnapshotAck { id: outgoing, offset: end } => {
+            Wire::SnapshotAck(wire::SnapshotAck { outgoing: outgoing.0, end: *end })
         }
-        Message::AskState { from } => Wire::AskState(wire::AskState { from: from.0 }),
-        Message::State { outgoing, chunk } => Wire::State(chunk_to_wire(*outgoing, chunk)),
-        Message::StateKept { outgoing, end } => {
-            Wire::StateKept(wire::SnapshotKept { outgoing: outgoing.0, end: *end })
+        Message::SnapshotRejected { id: outgoing } => {
+            Wire::SnapshotRejected(wire::SnapshotRejected { outgoing: outgoing.0 })
+        }
+        Message::RecoveryRequest { min_index: from } => {
+            Wire::RecoveryRequest(wire::RecoveryRequest { from: from.0 })
+        }
+        Message::RecoveryChunk { id: outgoing, chunk } => {
+            Wire::RecoveryChunk(chunk_to_wire(*outgoing, chunk))
+        }
+        Message::RecoveryAck { id: outgoing, offset: end } => {
+            Wire::RecoveryAck(wire::SnapshotAck { outgoing: outgoing.0, end: *end })
         }
         Message::TimeoutNow => Wire::TimeoutNow(wire::TimeoutNow {}),
     }
@@ -126,68 +150,79 @@ fn to_wire(message: &Message) -> Wire {
 
 fn from_wire(wire: Wire, sender: Term) -> Result<Message, CodecError> {
     Ok(match wire {
-        Wire::RequestPreVote(candidacy) => Message::RequestPreVote { last: last(&candidacy)? },
-        Wire::PreVote(ballot) => {
-            Message::PreVote { granted: ballot.granted, term: term(ballot.term)? }
+        Wire::PreVote(candidacy) => Message::PreVote { last_log: last(&candidacy)? },
+        Wire::PreVoteResponse(ballot) => Message::PreVoteResponse {
+            vote_granted: ballot.granted,
+            proposed_term: term(ballot.term)?,
+        },
+        Wire::RequestVote(candidacy) => Message::RequestVote { last_log: last(&candidacy)? },
+        Wire::RequestVoteResponse(ballot) => {
+            Message::RequestVoteResponse { vote_granted: ballot.granted }
         }
-        Wire::RequestVote(candidacy) => Message::RequestVote { last: last(&candidacy)? },
-        Wire::Vote(ballot) => Message::Vote { granted: ballot.granted },
-        Wire::Append(append) => append_from_wire(append, sender)?,
+        Wire::AppendEntries(append) => append_from_wire(append, sender)?,
         Wire::AppendAccepted(accepted) => {
-            Message::AppendAccepted { matched: index(accepted.matched)? }
+            Message::AppendAccepted { match_index: index(accepted.matched)? }
         }
         Wire::AppendRejected(rejected) => Message::AppendRejected {
-            prev: index(rejected.prev_index)?,
+            prev_log_index: index(rejected.prev_index)?,
             hint: LogId { index: index(rejected.hint_index)?, term: term(rejected.hint_term)? },
         },
         Wire::Heartbeat(heartbeat) => Message::Heartbeat {
-            commit: index(heartbeat.commit)?,
-            round: heartbeat.round,
-            settled: index(heartbeat.settled)?,
+            leader_commit: index(heartbeat.commit)?,
+            read_round: heartbeat.round,
+            replicated_index: index(heartbeat.settled)?,
         },
-        Wire::HeartbeatEcho(echo) => Message::HeartbeatEcho { round: echo.round },
-        Wire::Forward(forward) => Message::Forward { command: forward.command },
-        Wire::Returned(returned) => {
-            Message::Returned { term: term(returned.term)?, command: returned.command }
+        Wire::HeartbeatResponse(echo) => Message::HeartbeatResponse { read_round: echo.round },
+        Wire::Forward(forward) => Message::Custom(Custom::Forward { command: forward.command }),
+        Wire::Returned(returned) => Message::Custom(Custom::Returned {
+            term: term(returned.term)?,
+            command: returned.command,
+        }),
+        Wire::ReadIndex(request) => {
+            Message::ReadIndex { id: ReadId { session: request.boot, sequence: request.round } }
         }
-        Wire::AskReadIndex(request) => {
-            Message::AskReadIndex { boot: request.boot, round: request.round }
+        Wire::ReadIndexResponse(reply) => Message::ReadIndexResponse {
+            id: ReadId { session: reply.boot, sequence: reply.round },
+            index: index(reply.index)?,
+        },
+        Wire::LeaseRequests(request) => {
+            let requests = request.requests.iter().map(lease_request_from_wire).collect();
+            Message::Custom(Custom::LeaseRequests { boot: request.boot, requests })
         }
-        Wire::ReadIndex(reply) => {
-            Message::ReadIndex { boot: reply.boot, round: reply.round, index: index(reply.index)? }
+        Wire::LeaseResponses(response) => {
+            let responses = response.responses.iter().map(lease_response_from_wire).collect();
+            Message::Custom(Custom::LeaseResponses {
+                boot: response.boot,
+                index: index(response.index)?,
+                responses,
+            })
         }
-        Wire::AskLeases(request) => {
-            let questions = request.questions.iter().map(lease_request_from_wire).collect();
-            Message::AskLeases { boot: request.boot, questions }
-        }
-        Wire::TellLeases(response) => {
-            let answers = response.answers.iter().map(lease_response_from_wire).collect();
-            Message::TellLeases { boot: response.boot, index: index(response.index)?, answers }
-        }
-        Wire::Snapshot(part) => {
+        Wire::InstallSnapshot(part) => {
             let outgoing = OutgoingId(part.outgoing);
-            Message::Snapshot { outgoing, chunk: chunk_from_wire(part, sender)? }
+            Message::InstallSnapshot { id: outgoing, chunk: chunk_from_wire(part, sender)? }
         }
-        Wire::SnapshotKept(kept) => {
-            Message::SnapshotKept { outgoing: OutgoingId(kept.outgoing), end: kept.end }
+        Wire::SnapshotAck(kept) => {
+            Message::SnapshotAck { id: OutgoingId(kept.outgoing), offset: kept.end }
         }
-        Wire::SnapshotRefused(refused) => {
-            Message::SnapshotRefused { outgoing: OutgoingId(refused.outgoing) }
+        Wire::SnapshotRejected(refused) => {
+            Message::SnapshotRejected { id: OutgoingId(refused.outgoing) }
         }
-        Wire::AskState(request) => Message::AskState { from: index(request.from)? },
-        Wire::State(part) => {
+        Wire::RecoveryRequest(request) => {
+            Message::RecoveryRequest { min_index: index(request.from)? }
+        }
+        Wire::RecoveryChunk(part) => {
             let outgoing = OutgoingId(part.outgoing);
-            Message::State { outgoing, chunk: chunk_from_wire(part, sender)? }
+            Message::RecoveryChunk { id: outgoing, chunk: chunk_from_wire(part, sender)? }
         }
-        Wire::StateKept(kept) => {
-            Message::StateKept { outgoing: OutgoingId(kept.outgoing), end: kept.end }
+        Wire::RecoveryAck(kept) => {
+            Message::RecoveryAck { id: OutgoingId(kept.outgoing), offset: kept.end }
         }
         Wire::TimeoutNow(wire::TimeoutNow {}) => Message::TimeoutNow,
     })
 }
 
-fn chunk_to_wire(outgoing: OutgoingId, chunk: &Chunk) -> wire::Snapshot {
-    wire::Snapshot {
+fn chunk_to_wire(outgoing: OutgoingId, chunk: &Chunk) -> wire::Chunk {
+    wire::Chunk {
         outgoing: outgoing.0,
         last_index: chunk.snapshot.index.0,
         last_term: chunk.snapshot.term.0,
@@ -201,8 +236,8 @@ fn chunk_to_wire(outgoing: OutgoingId, chunk: &Chunk) -> wire::Snapshot {
 
 /// Validates a chunk. Its snapshot must cover at least one entry, and not have a later term than
 /// the sender.
-fn chunk_from_wire(part: wire::Snapshot, sender: Term) -> Result<Chunk, CodecError> {
-    let wire::Snapshot { last_index, last_term, offset, bytes, sum, last, total, .. } = part;
+fn chunk_from_wire(part: wire::Chunk, sender: Term) -> Result<Chunk, CodecError> {
+    let wire::Chunk { last_index, last_term, offset, bytes, sum, last, total, .. } = part;
     if bytes.is_empty() || bytes.len() > MAX_CHUNK_BYTES {
         return Err(CodecError::ChunkSize(bytes.len()));
     }
@@ -219,7 +254,7 @@ fn chunk_from_wire(part: wire::Snapshot, sender: Term) -> Result<Chunk, CodecErr
     Ok(Chunk { snapshot, offset, bytes, last, total })
 }
 
-fn append_from_wire(append: wire::Append, sender: Term) -> Result<Message, CodecError> {
+fn append_from_wire(append: wire::AppendEntries, sender: Term) -> Result<Message, CodecError> {
     let prev = LogId { index: index(append.prev_index)?, term: term(append.prev_term)? };
     let mut before = prev;
     let mut entries = Vec::with_capacity(append.entries.len());
@@ -233,8 +268,13 @@ fn append_from_wire(append: wire::Append, sender: Term) -> Result<Message, Codec
         before = entry.id();
         entries.push(entry);
     }
-    let quiet = append.quiet && entries.is_empty();
-    Ok(Message::Append { prev, entries, commit: index(append.commit)?, quiet })
+    let commit_only = append.commit_only && entries.is_empty();
+    Ok(Message::AppendEntries(AppendEntries {
+        prev_log: prev,
+        entries,
+        leader_commit: index(append.commit)?,
+        commit_only,
+    }))
 }
 
 fn index(number: u64) -> Result<Index, CodecError> {
@@ -253,25 +293,25 @@ fn last(candidacy: &wire::Candidacy) -> Result<LogId, CodecError> {
     Ok(LogId { index: index(candidacy.last_index)?, term: term(candidacy.last_term)? })
 }
 
-fn lease_request_to_wire(request: &LeaseQuestion) -> wire::LeaseQuestion {
-    wire::LeaseQuestion { n: request.n, lease: request.lease.0, renew: request.renew }
+fn lease_request_to_wire(request: &LeaseRequest) -> wire::LeaseRequest {
+    wire::LeaseRequest { n: request.n, lease: request.lease.0, renew: request.renew }
 }
 
-fn lease_request_from_wire(wire: &wire::LeaseQuestion) -> LeaseQuestion {
-    LeaseQuestion { n: wire.n, lease: LeaseId(wire.lease), renew: wire.renew }
+fn lease_request_from_wire(wire: &wire::LeaseRequest) -> LeaseRequest {
+    LeaseRequest { n: wire.n, lease: LeaseId(wire.lease), renew: wire.renew }
 }
 
-fn lease_response_to_wire(response: &LeaseAnswer) -> wire::LeaseAnswer {
+fn lease_response_to_wire(response: &LeaseResponse) -> wire::LeaseResponse {
     let life = |life: LeaseLife| wire::LeaseLife { granted: life.granted.0, left: life.left.0 };
-    wire::LeaseAnswer { n: response.n, life: response.life.map(life) }
+    wire::LeaseResponse { n: response.n, life: response.life.map(life) }
 }
 
-fn lease_response_from_wire(wire: &wire::LeaseAnswer) -> LeaseAnswer {
+fn lease_response_from_wire(wire: &wire::LeaseResponse) -> LeaseResponse {
     let life = |life: wire::LeaseLife| LeaseLife {
         granted: Seconds(life.granted),
         left: Seconds(life.left),
     };
-    LeaseAnswer { n: wire.n, life: wire.life.map(life) }
+    LeaseResponse { n: wire.n, life: wire.life.map(life) }
 }
 
 fn entry_to_wire(entry: &Entry) -> wire::LogEntry {

@@ -18,7 +18,7 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::wire::command::Action;
 use crate::api::{Method, Refusal, Response as Applied, Subject, Unavailable, short_header, wire};
-use crate::raft::View;
+use crate::member::View;
 use crate::store::{
     Cursor, HashCursor, HashStep, InParts, KvHash, Step, Store, StreamCursor, StreamStep, Target,
     TxnCursor, TxnStep, Values, alarm_name,

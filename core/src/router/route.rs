@@ -32,7 +32,7 @@ use crate::api::etcdserverpb::{AlarmMember, AlarmType, LeaseKeepAliveResponse};
 use crate::api::wire::command::Action;
 use crate::api::{Failure, Login, Refusal, TokenId, Unavailable, short_header};
 use crate::feature::ReportedLevels;
-use crate::raft::View;
+use crate::member::View;
 use crate::request::{self, Origin, Request as ConsensusRequest, RequestLimits, RequestOutcome};
 use crate::store::{Found, PasswordHash, Store, Values};
 use crate::types::{LeaseId, LeaseLife, RequestId};

@@ -34,7 +34,11 @@ pub(super) fn decide(store: &Store, wal: &Recovered) -> Result<Vec<Member>, Noti
     let mut others = replayed(store.clone(), wal).members().to_vec();
     others.retain(|member| member.id != wal.identity.member.0);
     // A member that waits for lost entries does not campaign, even if it is the only one.
-    if others.is_empty() && wal.promised.is_none() { Err(Notice::AlreadyAlone) } else { Ok(others) }
+    if others.is_empty() && wal.lost_through.is_none() {
+        Err(Notice::AlreadyAlone)
+    } else {
+        Ok(others)
+    }
 }
 
 /// Appends the entry that makes `own` the only member.

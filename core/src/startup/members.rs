@@ -103,7 +103,7 @@ pub(super) fn sole_voter(store: &Store, wal: &Recovered) -> Option<BTreeSet<Node
         }
     }
     // Entries lost to corruption may have added voters. Such a member does not campaign.
-    let is_sole = latest.all().eq([wal.identity.member]) && wal.promised.is_none();
+    let is_sole = latest.all().eq([wal.identity.member]) && wal.lost_through.is_none();
     is_sole.then_some(former)
 }
 

@@ -1,11 +1,11 @@
 //! Starts a member from its recovered WAL and store, after checking that they are consistent.
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::member::{Config, Input, Member};
-use crate::raft::{Entry, Start};
+use crate::raft::{Entry, InitialState};
 use crate::store::Store;
 use crate::types::NodeId;
 use crate::wal::Recovered;
@@ -45,23 +45,25 @@ pub fn check_consistency(recovered: &Recovered, store: &Store) -> Result<(), Str
 }
 
 /// Starts a member from its recovered state, after checking it with [`check_consistency`]. If the
-/// store was lost, `store` is empty and `recovery_peers` lists the peers to fetch it from.
+/// store was lost, `store` is empty and `recover_from` lists the peers to fetch it from.
 pub fn start(
     config: Config,
     recovered: &mut Recovered,
     store: &Store,
-    recovery_peers: Option<Vec<NodeId>>,
+    recover_from: Option<Vec<NodeId>>,
 ) -> Result<Member, String> {
-    if recovery_peers.is_none() {
+    if recover_from.is_none() {
         check_consistency(recovered, store)?;
     }
-    let (base, applied) = (recovered.base, store.applied());
-    let entries = core::mem::take(&mut recovered.entries);
-    let configuration = store.configuration().clone();
-    let (hard, promised) = (recovered.hard, recovered.promised);
-    let lost_store = recovery_peers;
-    let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
-    let mut member = Member::new(config, start);
+    let applied = store.applied();
+    let mut state = InitialState::new(store.configuration().clone());
+    state.hard_state = recovered.hard;
+    state.base = recovered.base;
+    state.entries = core::mem::take(&mut recovered.entries);
+    state.applied = applied;
+    state.lost_through = recovered.lost_through;
+    state.recover_from = recover_from;
+    let mut member = Member::new(config, state).map_err(|error| error.to_string())?;
     member.handle(Input::Applied { id: applied, facts: store.facts() });
     Ok(member)
 }

@@ -57,17 +57,17 @@ impl Extracted {
     pub fn read<D: ReadDisk>(disk: &D) -> Result<Self, Damage> {
         let unreadable =
             |file, error: D::Error| Damage::Unreadable { file, error: error.to_string() };
-        let (mut segments, mut temp, mut promised) = (BTreeSet::new(), 0, Ok(None));
+        let (mut segments, mut temp, mut marker) = (BTreeSet::new(), 0, Ok(None));
         for name in disk.list().map_err(|error| unreadable(String::new(), error))? {
             match segment::parse_name(&name) {
                 FileKind::Segment(sequence) => drop(segments.insert(sequence)),
                 FileKind::Temp(sequence) => temp = temp.max(sequence),
-                FileKind::RepairMarker => promised = RepairMarker::read(disk).map(Some),
+                FileKind::RepairMarker => marker = RepairMarker::read(disk).map(Some),
                 FileKind::Clearing | FileKind::Suspect | FileKind::Other => {}
             }
         }
         let newest = segments.last().copied().unwrap_or(0);
-        let repair = promised.clone().ok().flatten();
+        let repair = marker.clone().ok().flatten();
         let first = repair.map(|repair| repair.first).filter(|first| *first <= newest);
         let mut log = Self { is_end_lost: true, ..Self::default() };
         for sequence in segments.split_off(&first.unwrap_or(0)) {
@@ -75,7 +75,7 @@ impl Extracted {
             let bytes = disk.read(&name).map_err(|error| unreadable(name, error))?;
             log.read_segment(sequence, bytes, sequence == newest);
         }
-        log.is_end_lost |= temp > newest + 1 || promised.is_err();
+        log.is_end_lost |= temp > newest + 1 || marker.is_err();
         if let Some(repair) = repair.filter(|repair| !log.last.is_as_recent_as(repair.last)) {
             log.has_skipped = true;
             log.advance(repair.last);

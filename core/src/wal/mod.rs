@@ -59,7 +59,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::entry::{Entry, write_span};
+use crate::entry::Entry;
 use crate::types::{ClusterId, HardState, Index, LogId, NodeId, Term};
 
 pub use corruption::{Damage, Flaw};
@@ -71,20 +71,7 @@ pub use repair::{RepairPlan, plan_repair};
 pub use sector::SECTOR;
 
 /// State that Raft needs persisted. Writes are executed in order.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Write {
-    /// A sequence number that starts at 1 in each process.
-    pub number: u64,
-    /// The new hard state.
-    pub hard: HardState,
-    /// Consecutive entries. They replace all existing entries from the first one's index on (Raft
-    /// §5.3).
-    pub entries: Vec<Entry>,
-    /// Discards the log up to and including this entry, which the store has persisted and no voter
-    /// needs. Takes effect before `entries` are appended. If the log lacks this entry because a
-    /// snapshot was installed, the whole log is discarded and restarts after it (Raft §7).
-    pub discard: Option<LogId>,
-}
+pub type Write = quorate_raft::Write<Entry>;
 
 /// Proof that every write up to a number is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -192,7 +179,7 @@ pub struct Recovered {
     /// All durable entries after `base`.
     pub entries: Vec<Entry>,
     /// The last entry acknowledged before a repair, unless the log has caught up with it.
-    pub promised: Option<LogId>,
+    pub lost_through: Option<LogId>,
     /// The size in bytes of the torn batch that was dropped, or 0.
     pub torn: u64,
     /// The planner for subsequent writes.
@@ -208,16 +195,13 @@ impl Recovered {
         let last = self.entries.last().map_or(self.base, Entry::id);
         let hard = HardState { term: Term(self.hard.term.0 + 1), vote: None };
         let entry = Entry { index: Index(last.index.0 + 1), term: hard.term, command };
-        let write = Write { number: 1, hard, entries: alloc::vec![entry], discard: None };
+        let write = Write {
+            number: 1,
+            hard_state: hard,
+            entries: alloc::vec![entry],
+            compact_through: None,
+        };
         let _ = self.wal.plan(&[write], out);
-    }
-}
-
-impl Write {
-    /// Returns the last entry of this write, if it has any.
-    #[must_use]
-    pub fn last(&self) -> Option<LogId> {
-        self.entries.last().map(Entry::id)
     }
 }
 
@@ -256,16 +240,5 @@ impl fmt::Display for FileOp {
             Self::Remove { name } => write!(f, "remove {name}"),
             Self::SyncDir => f.write_str("sync directory"),
         }
-    }
-}
-
-impl fmt::Display for Write {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "w{} {}", self.number, self.hard)?;
-        if !self.entries.is_empty() {
-            f.write_str(" entries ")?;
-            write_span(f, &self.entries)?;
-        }
-        self.discard.map_or(Ok(()), |to| write!(f, " discard {to}"))
     }
 }

@@ -53,7 +53,7 @@ pub struct Wal {
     /// The number of the last write planned by this process.
     planned: u64,
     /// The entry recorded in the repair marker `promised.wal`, while that file exists.
-    promised: Option<LogId>,
+    lost_through: Option<LogId>,
 }
 
 /// The segment being written.
@@ -90,7 +90,7 @@ pub(super) struct ResumeState {
     /// The earlier segments, oldest first.
     pub(super) closed: VecDeque<ClosedSegment>,
     /// The entry recorded in `promised.wal`, unless the log has caught up with it.
-    pub(super) promised: Option<LogId>,
+    pub(super) lost_through: Option<LogId>,
 }
 
 impl Wal {
@@ -100,21 +100,24 @@ impl Wal {
         let first = LogId { index: Index(1), term: Term(1) };
         assert!(bootstrap.id() == first, "the bootstrap entry must be {first}, not {bootstrap}");
         let hard = HardState { term: first.term, vote: None };
-        let write = Write { number: 1, hard, entries: vec![bootstrap], discard: None };
+        let write =
+            Write { number: 1, hard_state: hard, entries: vec![bootstrap], compact_through: None };
         Self::begin(identity, 0, write, out);
     }
 
     /// Like [`Self::create`], but starts after `base`, which the store already covers.
     pub fn create_behind(identity: Identity, base: LogId, out: &mut Vec<FileOp>) {
         let hard = HardState { term: base.term, vote: None };
-        let write = Write { number: 1, hard, entries: Vec::new(), discard: Some(base) };
+        let write =
+            Write { number: 1, hard_state: hard, entries: Vec::new(), compact_through: Some(base) };
         Self::begin(identity, 0, write, out);
     }
 
     /// Like [`Self::create`], but with no entries, for a member that joins a running cluster.
     pub fn create_empty(identity: Identity, out: &mut Vec<FileOp>) {
         let hard = HardState::default();
-        let write = Write { number: 1, hard, entries: Vec::new(), discard: None };
+        let write =
+            Write { number: 1, hard_state: hard, entries: Vec::new(), compact_through: None };
         Self::begin(identity, 0, write, out);
     }
 
@@ -128,7 +131,7 @@ impl Wal {
             log_end: LogEnd::default(),
             open: None,
             closed: VecDeque::new(),
-            promised: None,
+            lost_through: None,
         };
         // Recovery reads the new WAL and builds its own planner, so this one is dropped. A minimal
         // segment keeps bootstrap fast.
@@ -137,7 +140,7 @@ impl Wal {
     }
 
     pub(super) fn resume(layout: Layout, state: ResumeState) -> Self {
-        let ResumeState { identity, hard, outline, log_end, open, closed, promised } = state;
+        let ResumeState { identity, hard, outline, log_end, open, closed, lost_through } = state;
         let (sequence, open) = open.map_or((0, None), |(sequence, open)| (sequence, Some(open)));
         let next = NextSegment::default();
         let planned = 0;
@@ -152,7 +155,7 @@ impl Wal {
             next,
             closed,
             planned,
-            promised,
+            lost_through,
         }
     }
 
@@ -235,14 +238,14 @@ impl Wal {
             self.planned
         );
         assert!(
-            self.durable().allows(&write.hard),
+            self.durable().allows(&write.hard_state),
             "hard state regressed: {} after {}",
-            write.hard,
+            write.hard_state,
             self.hard
         );
         self.planned = write.number;
-        self.hard = write.hard;
-        if let Some(mark) = write.discard {
+        self.hard = write.hard_state;
+        if let Some(mark) = write.compact_through {
             self.discard(mark, pending);
         }
         for entry in &write.entries {
@@ -355,7 +358,7 @@ impl Wal {
     /// Removes `promised.wal` once the log has durably caught up with it.
     fn remove_repair_marker(&mut self, out: &mut Vec<FileOp>) {
         let last = self.outline.last();
-        if self.promised.take_if(|promised| last.is_as_recent_as(*promised)).is_some() {
+        if self.lost_through.take_if(|lost_through| last.is_as_recent_as(*lost_through)).is_some() {
             repair_marker::remove(out);
         }
     }

@@ -109,7 +109,7 @@ impl Files {
             return Err(Damage::Name { file });
         }
         if files.is_repaired() {
-            let first = files.repair_marker.map_or(0, |promised| promised.first);
+            let first = files.repair_marker.map_or(0, |marker| marker.first);
             let kept = files.segments.partition_point(|sequence| *sequence < first);
             let segments = files.segments.split_off(kept);
             files.obsolete = core::mem::replace(&mut files.segments, segments);
@@ -133,7 +133,7 @@ impl Files {
     /// none exists, a crash interrupted the repair and the corrupt WAL is unchanged.
     fn is_repaired(&self) -> bool {
         let newest = self.segments.last().copied();
-        self.repair_marker.is_some_and(|promised| newest >= Some(promised.first))
+        self.repair_marker.is_some_and(|marker| newest >= Some(marker.first))
     }
 
     /// Returns the newest segment's sequence number, or `None` if that segment may be missing.
@@ -165,7 +165,7 @@ impl Files {
         let newest = self.segments.last().copied().unwrap_or(0);
         match self.temps.last() {
             None if self.segments.is_empty() => match self.repair_marker {
-                Some(promised) => Err(missing(promised.first, repair_marker::FILE.to_string())),
+                Some(marker) => Err(missing(marker.first, repair_marker::FILE.to_string())),
                 None => Ok(()),
             },
             Some(temp) if temp - 1 > newest => Err(missing(temp - 1, segment::temp_name(*temp))),
@@ -353,25 +353,34 @@ impl Replay {
             "{} entries do not match the log from {base} to {last}",
             self.entries.len()
         );
-        let promised = files.repair_marker.filter(|promised| !last.is_as_recent_as(promised.last));
+        let marker = files.repair_marker.filter(|marker| !last.is_as_recent_as(marker.last));
         let mut repairs = self.repairs(newest, files);
-        match promised {
+        match marker {
             None if files.repair_marker.is_some() => repair_marker::remove(&mut repairs),
             // The corruption behind an interrupted repair was transient, so keep using this WAL.
-            Some(promised) if !files.is_repaired() => {
-                RepairMarker { first, ..promised }.write(&mut repairs);
+            Some(marker) if !files.is_repaired() => {
+                RepairMarker { first, ..marker }.write(&mut repairs);
             }
             Some(_) | None => {}
         }
-        let promised = promised.map(|promised| promised.last);
+        let lost_through = marker.map(|marker| marker.last);
         let Self { layout, identity, hard, outline, entries, log_end, mut closed, torn, .. } = self;
         let newest = closed.pop_back().map(|last| (last.sequence, open(newest)));
         let state =
-            ResumeState { identity, hard, outline, log_end, open: newest, closed, promised };
+            ResumeState { identity, hard, outline, log_end, open: newest, closed, lost_through };
         let wal = Wal::resume(layout, state);
         let entries = Vec::from(entries);
         let torn = torn as u64;
-        Ok(Found::Log(Recovered { identity, hard, base, entries, promised, torn, wal, repairs }))
+        Ok(Found::Log(Recovered {
+            identity,
+            hard,
+            base,
+            entries,
+            lost_through,
+            torn,
+            wal,
+            repairs,
+        }))
     }
 
     /// Plans to persist the recovered data, remove temporary files and zero any torn batch.

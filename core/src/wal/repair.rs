@@ -63,12 +63,13 @@ pub fn plan_repair<D: ReadDisk>(
         return Err(beyond_repair());
     }
     let identity = salvaged.identity.ok_or_else(beyond_repair)?;
-    let before = files.repair_marker.map(|promised| promised.last);
+    let before = files.repair_marker.map(|marker| marker.last);
     let (write, lost) = salvaged.first_write(stored, before).ok_or_else(beyond_repair)?;
     let mut plan = Vec::new();
     // Only the old `promised.wal` marks these as obsolete, so remove them before replacing it.
     files.remove_obsolete(&mut plan);
-    let last = lost.unwrap_or_else(|| write.last().or(write.discard).unwrap_or_default());
+    let last_written = write.entries.last().map(Entry::id).or(write.compact_through);
+    let last = lost.or(last_written).unwrap_or_default();
     RepairMarker { identity, first: newest + 1, last }.write(&mut plan);
     Wal::begin(identity, newest, write.clone(), &mut plan);
     files.remove_replaced(&mut plan);
@@ -86,9 +87,9 @@ impl Salvaged {
         stored: LogId,
         before: Option<LogId>,
     ) -> Option<(Write, Option<LogId>)> {
-        let promised = self.durable.last;
+        let acknowledged = self.durable.last;
         let base = if stored.index >= self.base.index { stored } else { self.base };
-        if base.index > promised.index || base.term > self.durable.hard.term {
+        if base.index > acknowledged.index || base.term > self.durable.hard.term {
             return None; // The store is ahead of the WAL, so the newest segment is missing.
         }
         if self.after_gap.iter().any(|entry| entry.index == base.index && entry.term != base.term) {
@@ -104,7 +105,8 @@ impl Salvaged {
                     .unwrap_or_default();
                 // Entries more up-to-date than the final log must have been overwritten by a
                 // leader.
-                let replaced = rest.last().is_some_and(|last| last.id().is_as_recent_as(promised));
+                let replaced =
+                    rest.last().is_some_and(|last| last.id().is_as_recent_as(acknowledged));
                 if replaced { Vec::new() } else { rest }
             }
         };
@@ -113,16 +115,16 @@ impl Salvaged {
             return None; // Even the bootstrap entry is lost.
         }
         let acknowledged =
-            before.filter(|before| before.is_as_recent_as(promised)).unwrap_or(promised);
+            before.filter(|before| before.is_as_recent_as(acknowledged)).unwrap_or(acknowledged);
         let lost = (!last.is_as_recent_as(acknowledged)).then_some(acknowledged);
-        let is_intact = last == promised && lost.is_none();
+        let is_intact = last == acknowledged && lost.is_none();
         let hard = if is_intact {
             self.durable.hard
         } else {
             HardState { term: self.durable.hard.term.next(), vote: None }
         };
         let discard = (base != LogId::default()).then_some(base);
-        Some((Write { number: 1, hard, entries, discard }, lost))
+        Some((Write { number: 1, hard_state: hard, entries, compact_through: discard }, lost))
     }
 
     /// Returns all entries after `base`, provided that none was lost.

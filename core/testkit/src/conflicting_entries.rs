@@ -25,7 +25,7 @@ pub fn world(seed: u64) {
         narrate!("{NEW_RUN}the entries of n1 have the terms {before:?}");
         let mut state = InitialState::new(Membership::new((1..=3).map(NodeId)));
         (state.hard_state.term, state.entries) = (LEADER_TERM, entries(1, before));
-        let mut raft: Raft = Raft::new(Config::new(NodeId(1), seed), state);
+        let mut raft: Raft = Raft::new(Config::new(NodeId(1), seed), state).unwrap();
         narrate!("the leader sends entries from index 2 on, with the terms {sent:?}");
         let request = AppendEntries {
             prev_log: LogId { index: Index(1), term: Term(1) },

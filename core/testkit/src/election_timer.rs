@@ -20,7 +20,7 @@ pub fn world(seed: u64) {
     (state.hard_state.term, state.entries) =
         (Term(1), vec![Entry { id: CURRENT, payload: Payload::Noop }]);
     narrate!("{NEW_RUN}n1 is a follower without pre-vote, and its log ends with {CURRENT}");
-    let raft = &mut Raft::new(config, state);
+    let raft = &mut Raft::new(config, state).unwrap();
 
     request_vote(raft, 2, Term(2), OUTDATED, false);
     request_vote(raft, 3, Term(2), CURRENT, true);

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::Member as MemberInfo;
-use quorate_core::entry::Group;
-use quorate_core::member::{Config, FORWARDS, Input, Member, Output};
-use quorate_core::raft::{self, Entry, RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::member::{Config, Input, Member, Output};
+use quorate_core::raft::{self, Entry};
 use quorate_core::request::{self, Request};
 use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, Index, NodeId, RequestId, Term, Ticks};
@@ -18,7 +17,7 @@ pub struct SingleMember {
     pub member: Member,
     pub store: Store,
     /// Committed, and not applied yet.
-    pub committed: Vec<Group>,
+    pub committed: Vec<Vec<Entry>>,
     /// The responses to clients.
     pub told: Vec<Output>,
     /// The number of WAL writes, and of entries in them.
@@ -46,11 +45,11 @@ impl SingleMember {
             for output in outputs {
                 match output {
                     Output::Raft(raft::Output::Persist(write)) => writes.push(write),
-                    Output::Raft(raft::Output::Apply(group)) => self.committed.push(group),
+                    Output::Raft(raft::Output::Apply(entries)) => self.committed.push(entries),
                     Output::Raft(raft::Output::Send(envelope)) => {
                         assert!(self.voters > 1, "there is no peer to send to: {envelope}");
                     }
-                    Output::Raft(raft::Output::Install(_) | raft::Output::Snapshot(_)) => {
+                    Output::Raft(raft::Output::Snapshot(_)) => {
                         panic!("there is no peer to send a snapshot to")
                     }
                     response @ (Output::Readable(_)
@@ -71,8 +70,8 @@ impl SingleMember {
     /// Applies all committed entries, and notifies the member.
     pub fn apply(&mut self) {
         while !self.committed.is_empty() {
-            for group in std::mem::take(&mut self.committed) {
-                let effects = self.store.apply(&group.entries);
+            for entries in std::mem::take(&mut self.committed) {
+                let effects = self.store.apply(&entries);
                 let id = self.store.applied();
                 self.handle([Input::Applied { id, facts: effects.facts }]);
             }
@@ -105,24 +104,12 @@ pub fn id(n: u64) -> RequestId {
 
 /// Bootstraps the first of `voters` members, with its WAL and an empty store.
 pub fn bootstrap(voters: u64) -> (Member, Wal, Store) {
-    let config = Config {
-        id: NodeId(1),
-        cluster: ClusterId(1),
-        boot: 1,
-        heartbeat: Ticks(10),
-        election: Ticks(100),
-        discard_batch: 1000,
-        kept_tail: 1000,
-        window: WINDOW_BYTES,
-        retention: RETENTION_BYTES,
-        forwards: FORWARDS,
-        lease_checkpoint: Ticks(30_000),
-        seed: 1,
-    };
+    let mut config = Config::new(ClusterId(1), NodeId(1), 1, 1);
+    config.raft.limits.trailing_entries = 1000;
     let members = (1..=voters).map(|id| MemberInfo { id, ..Default::default() });
     let command = request::bootstrap_command(members.collect());
     let first_entry = Entry { index: Index(1), term: Term(1), command };
-    let identity = Identity { cluster: config.cluster, member: config.id };
+    let identity = Identity { cluster: config.cluster, member: config.raft.id };
     let mut plan = Vec::new();
     Wal::create(identity, first_entry, &mut plan);
     let Found::Log(mut recovered) = wal::recover(&files(plan), LAYOUT).unwrap() else {

@@ -23,7 +23,7 @@ pub fn world(seed: u64) {
 fn election(seed: u64, membership: Membership, votes: &[u64]) {
     let mut config = Config::new(NodeId(1), seed);
     config.elections.pre_vote = false;
-    let mut raft: Raft = Raft::new(config, InitialState::new(membership));
+    let mut raft: Raft = Raft::new(config, InitialState::new(membership)).unwrap();
     narrate!("n1 campaigns, and votes for itself");
     raft.campaign();
     for output in raft.flush() {

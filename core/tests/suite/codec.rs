@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_core::raft::{
-    CodecError, Entry, Envelope, LeaseAnswer, LeaseQuestion, MAX_CHUNK_BYTES, Message,
+    self, AppendEntries, CodecError, Custom, Entry, Envelope, LeaseRequest, LeaseResponse,
+    MAX_CHUNK_BYTES, Message, ReadId,
 };
 use quorate_core::random::Random;
 use quorate_core::snap::{Chunk, OutgoingId};
@@ -18,50 +19,57 @@ const LARGEST: u64 = 1 << 62;
 
 /// Defines a generator for each kind of message. A kind without one does not compile.
 macro_rules! generators {
-    ($sender:ident; $($kind:ident => $message:expr,)*) => {
+    ($sender:ident; $($kind:pat => $message:expr,)*) => {
         const GENERATORS: &[fn(&mut Sender) -> Message] = &[$(|$sender| {
             let _ = &$sender;
             $message
         }),*];
         const _: fn(&Message) = |message| match message {
-            $(Message::$kind { .. })|* => {}
+            $($kind)|* => {}
         };
     };
 }
 
 generators! { s;
-    RequestPreVote => Message::RequestPreVote { last: s.log_id() },
-    PreVote => Message::PreVote { granted: s.flag(), term: Term(s.number()) },
-    RequestVote => Message::RequestVote { last: s.log_id() },
-    Vote => Message::Vote { granted: s.flag() },
-    Append => s.append(),
-    AppendAccepted => Message::AppendAccepted { matched: s.index() },
-    AppendRejected => Message::AppendRejected { prev: s.index(), hint: s.log_id() },
-    // `settled` is the index up to which every voter has the log.
-    Heartbeat => Message::Heartbeat { commit: s.index(), round: s.number(), settled: s.index() },
-    HeartbeatEcho => Message::HeartbeatEcho { round: s.number() },
-    Forward => Message::Forward { command: s.bytes(100) },
-    // Rejects a forwarded proposal.
-    Returned => Message::Returned { term: Term(s.number()), command: s.bytes(100) },
-    AskReadIndex => Message::AskReadIndex { boot: s.number(), round: s.number() },
-    ReadIndex => Message::ReadIndex { boot: s.number(), round: s.number(), index: s.index() },
-    AskLeases => {
+    Message::PreVote { .. } => Message::PreVote { last_log: s.log_id() },
+    Message::PreVoteResponse { .. } =>
+        Message::PreVoteResponse { vote_granted: s.flag(), proposed_term: Term(s.number()) },
+    Message::RequestVote { .. } => Message::RequestVote { last_log: s.log_id() },
+    Message::RequestVoteResponse { .. } => Message::RequestVoteResponse { vote_granted: s.flag() },
+    Message::AppendEntries(_) => s.append(),
+    Message::AppendAccepted { .. } => Message::AppendAccepted { match_index: s.index() },
+    Message::AppendRejected { .. } =>
+        Message::AppendRejected { prev_log_index: s.index(), hint: s.log_id() },
+    Message::Heartbeat { .. } =>
+        Message::Heartbeat { leader_commit: s.index(), read_round: s.number(), replicated_index: s.index() },
+    Message::HeartbeatResponse { .. } => Message::HeartbeatResponse { read_round: s.number() },
+    Message::Custom(Custom::Forward { .. }) =>
+        Message::Custom(Custom::Forward { command: s.bytes(100) }),
+    Message::Custom(Custom::Returned { .. }) =>
+        Message::Custom(Custom::Returned { term: Term(s.number()), command: s.bytes(100) }),
+    Message::ReadIndex { .. } =>
+        Message::ReadIndex { id: ReadId { session: s.number(), sequence: s.number() } },
+    Message::ReadIndexResponse { .. } =>
+        Message::ReadIndexResponse { id: ReadId { session: s.number(), sequence: s.number() }, index: s.index() },
+    Message::Custom(Custom::LeaseRequests { .. }) => {
         let questions = (0..s.0.below(4)).map(|_| s.lease_question()).collect();
-        Message::AskLeases { boot: s.number(), questions }
+        Message::Custom(Custom::LeaseRequests { boot: s.number(), requests: questions })
     },
-    // Responds to lease requests.
-    TellLeases => {
+    Message::Custom(Custom::LeaseResponses { .. }) => {
         let answers = (0..s.0.below(4)).map(|_| s.lease_answer()).collect();
-        Message::TellLeases { boot: s.number(), index: s.index(), answers }
+        Message::Custom(Custom::LeaseResponses { boot: s.number(), index: s.index(), responses: answers })
     },
-    Snapshot => Message::Snapshot { outgoing: OutgoingId(s.number()), chunk: s.chunk() },
-    // Acknowledges snapshot chunks.
-    SnapshotKept => Message::SnapshotKept { outgoing: OutgoingId(s.number()), end: s.number() },
-    SnapshotRefused => Message::SnapshotRefused { outgoing: OutgoingId(s.number()) },
-    AskState => Message::AskState { from: s.index() },
-    State => Message::State { outgoing: OutgoingId(s.number()), chunk: s.chunk() },
-    StateKept => Message::StateKept { outgoing: OutgoingId(s.number()), end: s.number() },
-    TimeoutNow => Message::TimeoutNow,
+    Message::InstallSnapshot { .. } =>
+        Message::InstallSnapshot { id: OutgoingId(s.number()), chunk: s.chunk() },
+    Message::SnapshotAck { .. } =>
+        Message::SnapshotAck { id: OutgoingId(s.number()), offset: s.number() },
+    Message::SnapshotRejected { .. } => Message::SnapshotRejected { id: OutgoingId(s.number()) },
+    Message::RecoveryRequest { .. } => Message::RecoveryRequest { min_index: s.index() },
+    Message::RecoveryChunk { .. } =>
+        Message::RecoveryChunk { id: OutgoingId(s.number()), chunk: s.chunk() },
+    Message::RecoveryAck { .. } =>
+        Message::RecoveryAck { id: OutgoingId(s.number()), offset: s.number() },
+    Message::TimeoutNow => Message::TimeoutNow,
 }
 
 const KINDS: u64 = GENERATORS.len() as u64;
@@ -109,10 +117,12 @@ impl Sender {
     fn envelope_of(&mut self, kind: u64) -> Envelope {
         let message = self.message(kind);
         let mut term = Term(self.number());
-        if let Message::Append { entries, .. } = &message {
+        if let Message::AppendEntries(AppendEntries { entries, .. }) = &message {
             term = term.max(entries.last().map_or(term, |entry| entry.term));
         }
-        if let Message::Snapshot { chunk, .. } | Message::State { chunk, .. } = &message {
+        if let Message::InstallSnapshot { chunk, .. } | Message::RecoveryChunk { chunk, .. } =
+            &message
+        {
             term = term.max(chunk.snapshot.term);
         }
         Envelope { from: NodeId(self.number()), to: NodeId(self.number()), term, message }
@@ -122,17 +132,17 @@ impl Sender {
         GENERATORS[kind as usize](self)
     }
 
-    fn lease_question(&mut self) -> LeaseQuestion {
+    fn lease_question(&mut self) -> LeaseRequest {
         let lease = LeaseId(self.number().cast_signed() * if self.flag() { 1 } else { -1 });
-        LeaseQuestion { n: self.number(), lease, renew: self.flag() }
+        LeaseRequest { n: self.number(), lease, renew: self.flag() }
     }
 
-    fn lease_answer(&mut self) -> LeaseAnswer {
+    fn lease_answer(&mut self) -> LeaseResponse {
         let life = self.flag().then(|| LeaseLife {
             granted: Seconds(self.number().cast_signed()),
             left: Seconds(self.number().cast_signed()),
         });
-        LeaseAnswer { n: self.number(), life }
+        LeaseResponse { n: self.number(), life }
     }
 
     fn chunk(&mut self) -> Chunk {
@@ -153,19 +163,27 @@ impl Sender {
         let entries: Vec<Entry> = entries.collect();
         // A quiet append only updates the commit index, and needs no response.
         let quiet = entries.is_empty() && self.0.below(2) == 0;
-        Message::Append { prev, entries, commit: self.index(), quiet }
+        Message::AppendEntries(AppendEntries {
+            prev_log: prev,
+            entries,
+            leader_commit: self.index(),
+            commit_only: quiet,
+        })
     }
 }
 
 fn encoded(envelope: &Envelope) -> Vec<u8> {
     let mut bytes = Vec::new();
-    envelope.encode(&mut bytes);
+    raft::encode(envelope, &mut bytes);
     bytes
 }
 
 /// Asserts the invariants of a decoded message.
 fn check(envelope: &Envelope) {
-    let Message::Append { prev, entries, .. } = &envelope.message else { return };
+    let Message::AppendEntries(AppendEntries { prev_log: prev, entries, .. }) = &envelope.message
+    else {
+        return;
+    };
     let mut before = *prev;
     for entry in entries {
         assert_eq!(entry.index, before.index.next(), "{envelope}");
@@ -180,7 +198,7 @@ fn messages_round_trip() {
     for _ in 0..20_000 {
         let envelope = sender.envelope();
         let bytes = encoded(&envelope);
-        assert_eq!(Envelope::decode(&bytes), Ok(envelope));
+        assert_eq!(raft::decode(&bytes), Ok(envelope));
     }
 }
 
@@ -197,18 +215,18 @@ fn envelopes_follow_each_other_in_one_buffer() {
     let (first, second) = (sender.envelope(), sender.envelope());
     let mut both = encoded(&first);
     let split = both.len();
-    second.encode(&mut both);
-    assert_eq!(Envelope::decode(&both[..split]), Ok(first));
-    assert_eq!(Envelope::decode(&both[split..]), Ok(second));
+    raft::encode(&second, &mut both);
+    assert_eq!(raft::decode(&both[..split]), Ok(first));
+    assert_eq!(raft::decode(&both[split..]), Ok(second));
 }
 
 #[test]
 fn garbage_never_panics() {
     let mut sender = Sender::new(4);
     for _ in 0..100_000 {
-        if let Ok(envelope) = Envelope::decode(&sender.bytes(40)) {
+        if let Ok(envelope) = raft::decode(&sender.bytes(40)) {
             check(&envelope);
-            assert_eq!(Envelope::decode(&encoded(&envelope)), Ok(envelope));
+            assert_eq!(raft::decode(&encoded(&envelope)), Ok(envelope));
         }
     }
 }
@@ -220,13 +238,13 @@ fn bit_flips_and_truncation_never_panic() {
         let mut bytes = encoded(&sender.envelope_of(round % KINDS));
         for bit in 0..8 * bytes.len() {
             bytes[bit / 8] ^= 1 << (bit % 8);
-            if let Ok(envelope) = Envelope::decode(&bytes) {
+            if let Ok(envelope) = raft::decode(&bytes) {
                 check(&envelope);
             }
             bytes[bit / 8] ^= 1 << (bit % 8);
         }
         for end in 0..bytes.len() {
-            if let Ok(envelope) = Envelope::decode(&bytes[..end]) {
+            if let Ok(envelope) = raft::decode(&bytes[..end]) {
                 check(&envelope);
             }
         }
@@ -240,7 +258,12 @@ fn append(prev: (u64, u64), entries: &[(u64, u64)]) -> Envelope {
         Entry { index, term, command: Bytes::new() }
     };
     let entries = entries.iter().map(entry).collect();
-    let message = Message::Append { prev: id(prev), entries, commit: Index(0), quiet: false };
+    let message = Message::AppendEntries(AppendEntries {
+        prev_log: id(prev),
+        entries,
+        leader_commit: Index(0),
+        commit_only: false,
+    });
     Envelope { from: NodeId(1), to: NodeId(2), term: Term(7), message }
 }
 
@@ -248,7 +271,7 @@ fn append(prev: (u64, u64), entries: &[(u64, u64)]) -> Envelope {
 fn out_of_order_entries_are_rejected() {
     let rejected = |case, entries: &[(u64, u64)]| {
         let at = entries.last().map_or(0, |(index, _)| *index);
-        let decoded = Envelope::decode(&encoded(&append((5, 3), entries)));
+        let decoded = raft::decode(&encoded(&append((5, 3), entries)));
         assert_eq!(decoded, Err(CodecError::Disordered(Index(at))), "{case}");
     };
     rejected("a gap after prev", &[(7, 3)]);
@@ -259,7 +282,7 @@ fn out_of_order_entries_are_rejected() {
     rejected("a term that goes back", &[(6, 4), (7, 3)]);
     rejected("a term beyond the leader's", &[(6, 3), (7, 8)]);
     let valid = append((5, 3), &[(6, 3), (7, 7)]);
-    assert_eq!(Envelope::decode(&encoded(&valid)), Ok(valid));
+    assert_eq!(raft::decode(&encoded(&valid)), Ok(valid));
 }
 
 #[test]
@@ -268,11 +291,11 @@ fn invalid_snapshot_chunks_are_rejected() {
         let snapshot = LogId { index: Index(index), term: Term(term) };
         let bytes = vec![7; len].into();
         let chunk = Chunk { snapshot, offset: 0, bytes, last: false, total: 0 };
-        let message = Message::Snapshot { outgoing: OutgoingId(1), chunk };
+        let message = Message::InstallSnapshot { id: OutgoingId(1), chunk };
         Envelope { from: NodeId(1), to: NodeId(2), term: Term(7), message }
     };
     let good = part(5, 7, MAX_CHUNK_BYTES);
-    assert_eq!(Envelope::decode(&encoded(&good)), Ok(good));
+    assert_eq!(raft::decode(&encoded(&good)), Ok(good));
     for (wrong, error) in [
         (part(5, 7, 0), CodecError::ChunkSize(0)),
         (part(5, 7, MAX_CHUNK_BYTES + 1), CodecError::ChunkSize(MAX_CHUNK_BYTES + 1)),
@@ -280,12 +303,12 @@ fn invalid_snapshot_chunks_are_rejected() {
         (part(5, 8, 1), CodecError::Disordered(Index(5))),
         (part(LARGEST + 1, 7, 1), CodecError::Absurd(LARGEST + 1)),
     ] {
-        assert_eq!(Envelope::decode(&encoded(&wrong)), Err(error));
+        assert_eq!(raft::decode(&encoded(&wrong)), Err(error));
     }
     let mut altered = encoded(&part(5, 7, 100));
     let at = altered.windows(100).position(|bytes| bytes == [7; 100]).unwrap();
     altered[at + 50] ^= 1;
-    assert_eq!(Envelope::decode(&altered), Err(CodecError::Altered));
+    assert_eq!(raft::decode(&altered), Err(CodecError::Altered));
 }
 
 #[test]
@@ -295,47 +318,63 @@ fn an_oversized_index_or_term_is_rejected() {
     let id_with_oversized_term = LogId { index: Index(1), term: oversized_term };
     let valid_id = LogId { index: Index(1), term: Term(1) };
     let messages = [
-        Message::RequestPreVote { last: log_id },
-        Message::RequestVote { last: log_id },
-        Message::Append { prev: log_id, entries: Vec::new(), commit: Index(1), quiet: false },
-        Message::Append {
-            prev: valid_id,
+        Message::PreVote { last_log: log_id },
+        Message::RequestVote { last_log: log_id },
+        Message::AppendEntries(AppendEntries {
+            prev_log: log_id,
             entries: Vec::new(),
-            commit: oversized_index,
-            quiet: false,
-        },
-        Message::AppendAccepted { matched: oversized_index },
-        Message::AppendRejected { prev: oversized_index, hint: valid_id },
-        Message::AppendRejected { prev: Index(1), hint: log_id },
-        Message::Heartbeat { commit: oversized_index, round: 1, settled: Index(1) },
-        Message::Heartbeat { commit: Index(1), round: 1, settled: oversized_index },
-        Message::ReadIndex { boot: 1, round: 1, index: oversized_index },
-        Message::PreVote { granted: true, term: oversized_term },
-        Message::RequestPreVote { last: id_with_oversized_term },
-        Message::RequestVote { last: id_with_oversized_term },
-        Message::Append {
-            prev: id_with_oversized_term,
+            leader_commit: Index(1),
+            commit_only: false,
+        }),
+        Message::AppendEntries(AppendEntries {
+            prev_log: valid_id,
             entries: Vec::new(),
-            commit: Index(1),
-            quiet: false,
+            leader_commit: oversized_index,
+            commit_only: false,
+        }),
+        Message::AppendAccepted { match_index: oversized_index },
+        Message::AppendRejected { prev_log_index: oversized_index, hint: valid_id },
+        Message::AppendRejected { prev_log_index: Index(1), hint: log_id },
+        Message::Heartbeat {
+            leader_commit: oversized_index,
+            read_round: 1,
+            replicated_index: Index(1),
         },
-        Message::AppendRejected { prev: Index(1), hint: id_with_oversized_term },
+        Message::Heartbeat {
+            leader_commit: Index(1),
+            read_round: 1,
+            replicated_index: oversized_index,
+        },
+        Message::ReadIndexResponse {
+            id: ReadId { session: 1, sequence: 1 },
+            index: oversized_index,
+        },
+        Message::PreVoteResponse { vote_granted: true, proposed_term: oversized_term },
+        Message::PreVote { last_log: id_with_oversized_term },
+        Message::RequestVote { last_log: id_with_oversized_term },
+        Message::AppendEntries(AppendEntries {
+            prev_log: id_with_oversized_term,
+            entries: Vec::new(),
+            leader_commit: Index(1),
+            commit_only: false,
+        }),
+        Message::AppendRejected { prev_log_index: Index(1), hint: id_with_oversized_term },
     ];
     for message in messages {
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(7), message };
         let rejected = Err(CodecError::Absurd(oversized_index.0));
-        assert_eq!(Envelope::decode(&encoded(&envelope)), rejected, "{envelope}");
+        assert_eq!(raft::decode(&encoded(&envelope)), rejected, "{envelope}");
     }
-    let message = Message::Vote { granted: true };
+    let message = Message::RequestVoteResponse { vote_granted: true };
     let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: oversized_term, message };
-    assert_eq!(Envelope::decode(&encoded(&envelope)), Err(CodecError::Absurd(oversized_term.0)));
+    assert_eq!(raft::decode(&encoded(&envelope)), Err(CodecError::Absurd(oversized_term.0)));
 }
 
 #[test]
 fn an_envelope_without_a_known_message_is_rejected() {
-    assert_eq!(Envelope::decode(&[]), Err(CodecError::Empty));
+    assert_eq!(raft::decode(&[]), Err(CodecError::Empty));
     // Field 99, which no version has: an empty message.
-    assert_eq!(Envelope::decode(&[0x9a, 0x06, 0x00]), Err(CodecError::Empty));
+    assert_eq!(raft::decode(&[0x9a, 0x06, 0x00]), Err(CodecError::Empty));
 }
 
 /// A slice of what was received would keep the whole frame in memory.
@@ -343,18 +382,18 @@ fn an_envelope_without_a_known_message_is_rejected() {
 fn a_decoded_command_is_a_copy() {
     let command = Bytes::from_static(b"command");
     let entry = Entry { index: Index(1), term: Term(1), command: command.clone() };
-    let append = Message::Append {
-        prev: LogId::default(),
+    let append = Message::AppendEntries(AppendEntries {
+        prev_log: LogId::default(),
         entries: vec![entry],
-        commit: Index(0),
-        quiet: false,
-    };
-    for message in [Message::Forward { command }, append] {
+        leader_commit: Index(0),
+        commit_only: false,
+    });
+    for message in [Message::Custom(Custom::Forward { command }), append] {
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(1), message };
         let frame = encoded(&envelope);
-        let command = match Envelope::decode(&frame).unwrap().message {
-            Message::Forward { command } => command,
-            Message::Append { mut entries, .. } => entries.remove(0).command,
+        let command = match raft::decode(&frame).unwrap().message {
+            Message::Custom(Custom::Forward { command }) => command,
+            Message::AppendEntries(AppendEntries { mut entries, .. }) => entries.remove(0).command,
             other => panic!("{other}"),
         };
         assert!(!frame.as_ptr_range().contains(&command.as_ptr()), "it shares the frame");

@@ -12,7 +12,8 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{self, AuthCommand, Command};
 use quorate_core::api::{Credentials, Method, Refusal, Response as Applied, Unavailable};
-use quorate_core::raft::{Entry, RoleKind, View};
+use quorate_core::member::View;
+use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::random::Random;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request as ConsensusRequest};
 use quorate_core::request::{RequestLimits, RequestOutcome};

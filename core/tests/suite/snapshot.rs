@@ -5,9 +5,7 @@ use bytes::Bytes;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
-use quorate_core::snap::{
-    Chunk, IncomingId, Opening, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
-};
+use quorate_core::snap::{Chunk, IncomingId, Opening, OutgoingId, SnapshotFiles, SnapshotSpace};
 use quorate_core::snapshotter::{SnapshotRejection, Snapshotter};
 use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store, Values, blocking};
 use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
@@ -117,7 +115,7 @@ fn a_capture_stops_when_its_store_is_replaced() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
     let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default());
     let (first, second, outgoing) = (filled(300).store, filled(300).store, OutgoingId(1));
-    let Some(Input::Captured { chunk, .. }) =
+    let Some(Input::ChunkRead { chunk, .. }) =
         snapshotter.capture(&first, outgoing, 0, &mut Values::default())
     else {
         panic!("there is no first part");
@@ -138,8 +136,7 @@ fn a_snapshot_that_continues_after_its_end_is_rejected() {
     for chunk in capture_chunks(&mut filled(30), 300, |_| {}) {
         assert_eq!(error, None);
         let chunk = Chunk { last: false, ..chunk };
-        let piece = ReceivedChunk { incoming: IncomingId(1), from: NodeId(2), chunk };
-        (_, error) = snapshotter.keep(&piece, SnapshotSpace::ENDLESS, &mut ops);
+        (_, error) = snapshotter.keep(IncomingId(1), &chunk, SnapshotSpace::ENDLESS, &mut ops);
     }
     let error = error.map(|error| error.to_string());
     assert_eq!(error.as_deref(), Some("a received snapshot is truncated"));
@@ -170,9 +167,8 @@ fn a_snapshot_is_dropped_when_disk_space_runs_out() {
     let spaces =
         [SnapshotSpace::ENDLESS, SnapshotSpace { free: 0, store: 0 }, SnapshotSpace::ENDLESS];
     let keep = |(chunk, space)| {
-        let (piece, mut ops) =
-            (ReceivedChunk { incoming: IncomingId(1), from: NodeId(2), chunk }, vec![]);
-        let (_, rejection) = snapshotter.keep(&piece, space, &mut ops);
+        let mut ops = Vec::new();
+        let (_, rejection) = snapshotter.keep(IncomingId(1), &chunk, space, &mut ops);
         (
             matches!(rejection, Some(SnapshotRejection::NoRoom(_))),
             !ops.is_empty(),

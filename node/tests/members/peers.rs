@@ -14,7 +14,7 @@ use crate::common::proxy::Proxy;
 use crate::common::writers::Writers;
 use crate::common::{Client, SOON, Server, http_get, wait};
 use quorate_core::api::etcdserverpb::RangeRequest;
-use quorate_core::raft::{Envelope, Message};
+use quorate_core::raft::{self, Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
 /// The handshake that opens a peer connection.
@@ -142,10 +142,13 @@ async fn invalid_message_closes_the_stream_with_a_reason() {
         rest(stream)
     };
     let framed = |from: u64| {
-        let message = Message::HeartbeatEcho { round: 0 };
+        let message = Message::HeartbeatResponse { read_round: 0 };
         let term = Term(1);
         let mut bytes = Vec::new();
-        Envelope { from: NodeId(from), to: NodeId(handshake.to), term, message }.encode(&mut bytes);
+        raft::encode(
+            &Envelope { from: NodeId(from), to: NodeId(handshake.to), term, message },
+            &mut bytes,
+        );
         [u32::try_from(bytes.len()).unwrap().to_be_bytes().to_vec(), bytes].concat()
     };
     let too_large = close_reason(&[0xff; 9]);

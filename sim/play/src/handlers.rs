@@ -130,8 +130,12 @@ mod tests {
 
     #[test]
     fn every_message_has_a_handler() {
-        let code = extract(file_at!("core/src/raft/message.rs"), "kind").unwrap().code;
-        let mut rules: Vec<_> = code.split('"').skip(1).step_by(2).collect();
+        let files = [file_at!("core/raft/src/display.rs"), file_at!("core/src/raft/custom.rs")];
+        let arms = files.iter().flat_map(|file| file.text.lines()).filter_map(|line| {
+            line.trim_start().strip_prefix("Self::")?.strip_suffix("\",")?.split_once(" => \"")
+        });
+        let mut rules: Vec<_> =
+            arms.map(|(_, kind)| kind).filter(|kind| *kind != "custom").collect();
         rules.extend(["higher-term", "stale-term"]);
         rules.sort_unstable();
         assert_eq!(excerpts().unwrap().into_keys().collect::<Vec<_>>(), rules);

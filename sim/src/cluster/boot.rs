@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_core::limits::Connections;
 use quorate_core::link::TimeoutScale;
 use quorate_core::member::{Config, Consensus, Inbox, Input};
-use quorate_core::raft::{Bounds, Elections};
+use quorate_core::raft::{self, Elections};
 use quorate_core::request::RequestLimits;
 use quorate_core::router::{Limits, Waiters};
 use quorate_core::snap::SnapshotFiles;
@@ -48,6 +48,7 @@ use crate::cluster::log_model::LogModel;
 use crate::cluster::raft_model::State;
 use crate::env::archive::History;
 use crate::env::clock::Ticker;
+use crate::plan::Settings;
 use crate::plan::{Actor, Moment};
 
 /// Short enough that some tokens expire during a run.
@@ -96,7 +97,7 @@ pub fn open_store(
     let keyspace_sources = started.keyspace_sources();
     let Started { wal: recovered, mut store, .. } = started;
     let log_model = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
-    let promised = recovered.promised;
+    let promised = recovered.lost_through;
     if keyspace_sources.is_none() {
         lost_backend::mark_recovered(cluster, member);
     }
@@ -168,7 +169,7 @@ fn assemble(
     (store, history, keyspace_sources): (Store, Arc<History>, Option<Vec<NodeId>>),
 ) -> Result<Running, String> {
     let config = config(cluster, member);
-    let (boot, lease_floor) = (config.boot, config.lease_floor());
+    let (boot, lease_floor) = (config.raft.incarnation, config.lease_floor());
     let LogId { index: applied, .. } = store.applied();
     let (revision, compact_revision) = (store.revision(), store.compact_revision());
     let hub =
@@ -176,8 +177,6 @@ fn assemble(
     let hub = HubActor::new(hub, watch_hub::backlog(cluster), revision, compact_revision);
     let removed = store.removed();
     let consensus = quorate_core::startup::start(config, &mut recovered, &store, keyspace_sources)?;
-    let consensus = consensus.with_bounds(bounds(cluster)).with_lease_step(NonZeroUsize::MIN);
-    let consensus = consensus.with_elections(elections(cluster));
     let limits = Limits {
         lease_floor,
         requests: RequestLimits::USUAL,
@@ -257,40 +256,41 @@ fn assemble(
 fn config(cluster: &Cluster, member: usize) -> Config {
     let settings = &cluster.plan.settings;
     let boot = cluster.hosts[member].boots;
-    Config {
-        id: id(member),
-        cluster: CLUSTER,
-        boot,
-        heartbeat: Ticks((settings.heartbeat_interval / TICK).max(1)),
-        election: cluster.election_timeout(),
-        discard_batch: settings.snapshot_count,
-        lease_checkpoint: Ticks((settings.lease_checkpoint_interval / TICK).max(1)),
-        kept_tail: settings.snapshot_catchup_entries,
-        window: settings.max_inflight_bytes as usize,
-        retention: settings.catchup_bytes as usize,
-        forwards: settings.forward_dedup_window as usize,
-        seed: cluster.keyed_rng("member").of(member as u64).of(boot).number(),
-    }
+    let seed = cluster.keyed_rng("member").of(member as u64).of(boot).number();
+    let mut config = Config::new(CLUSTER, id(member), boot, seed);
+    config.raft.heartbeat_interval = Ticks((settings.heartbeat_interval / TICK).max(1));
+    config.raft.election_timeout = cluster.election_timeout();
+    config.raft.elections = elections(settings);
+    config.raft.limits = raft_limits(settings);
+    config.lease_checkpoint_interval = Ticks((settings.lease_checkpoint_interval / TICK).max(1));
+    // So that a few leases take several steps.
+    config.lease_promotion_step = NonZeroUsize::MIN;
+    config.forward_dedup_window = settings.forward_dedup_window as usize;
+    config
 }
 
-fn elections(cluster: &Cluster) -> Elections {
-    let (settings, mut elections) = (&cluster.plan.settings, Elections::DEFAULT);
+fn elections(settings: &Settings) -> Elections {
+    let mut elections = Elections::DEFAULT;
     let max = settings.max_election_timeout;
     elections.max_timeout = (max > 0).then_some(Ticks(max / TICK));
-    (elections.pre_vote, elections.check_quorum) = (settings.pre_vote, settings.check_quorum);
+    elections.pre_vote = settings.pre_vote;
+    elections.check_quorum = settings.check_quorum;
     elections
 }
 
-fn bounds(cluster: &Cluster) -> Bounds {
-    let settings = &cluster.plan.settings;
-    Bounds {
-        applying: settings.max_applying_entries,
-        in_flight: settings.max_inflight_appends as usize,
-        unapplied: settings.max_unapplied_bytes,
-        chunks: settings.max_inflight_chunks as usize,
-        repeats: settings.max_chunk_timeouts,
-        loaded: settings.cached_entries,
-    }
+fn raft_limits(settings: &Settings) -> raft::Limits {
+    let mut limits = raft::Limits::DEFAULT;
+    limits.max_inflight_appends = settings.max_inflight_appends as usize;
+    limits.max_inflight_bytes = settings.max_inflight_bytes as usize;
+    limits.max_inflight_chunks = settings.max_inflight_chunks as usize;
+    limits.max_chunk_timeouts = settings.max_chunk_timeouts;
+    limits.max_applying_entries = settings.max_applying_entries;
+    limits.max_unapplied_bytes = settings.max_unapplied_bytes;
+    limits.cached_entries = settings.cached_entries;
+    limits.compaction_batch = settings.snapshot_count;
+    limits.trailing_entries = settings.snapshot_catchup_entries;
+    limits.catch_up_bytes = settings.catchup_bytes as usize;
+    limits
 }
 
 pub fn startup_violation<T>(member: usize, error: &dyn std::fmt::Display) -> Result<T, Violation> {

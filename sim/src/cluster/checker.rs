@@ -11,7 +11,7 @@ use quorate_core::member::{DiskOutput, Input, Round};
 use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::{Request, ResponseAction};
-use quorate_core::snap::Order;
+use quorate_core::snap::SnapshotTask;
 use quorate_core::startup::{Incarnation, Roster};
 use quorate_core::store::{AppliedStep, Effects, Left};
 use quorate_core::types::RequestId;
@@ -124,7 +124,7 @@ observations! {
     /// A member sends a peer message, whose encoding hashes to `digest`.
     fn on_send(member: usize, envelope: &Envelope, digest: u64);
     /// Consensus passes orders to the snapshotter.
-    fn on_snapshot_orders(member: usize, turn: &Turn, orders: &[Order]);
+    fn on_snapshot_orders(member: usize, turn: &Turn, orders: &[SnapshotTask]);
     /// All outputs of a turn have been passed on. A fault may have killed the process.
     fn on_turn_end(member: usize, turn: &Turn, ticked: bool);
     /// A member dials a peer to which it already has a connection.

@@ -5,9 +5,9 @@
 //! does.
 
 use quorate_core::limits::Load;
-use quorate_core::member::{Input, Round};
+use quorate_core::member::{Input, Round, View};
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Envelope, Message, View};
+use quorate_core::raft::{AppendEntries, Custom, Entry, Envelope, Message};
 use quorate_core::request::Request;
 use quorate_core::types::{NodeId, Term, Ticks};
 use quorate_core::wal::Write;
@@ -306,11 +306,11 @@ fn sender(input: &Input) -> Option<NodeId> {
         | Input::Persisted(_)
         | Input::Applied { .. }
         | Input::Stored(_)
-        | Input::Captured { .. }
-        | Input::Kept { .. }
+        | Input::ChunkRead { .. }
+        | Input::ChunkWritten { .. }
         | Input::Installed(_)
-        | Input::Runs(..)
-        | Input::CutOff(_) => None,
+        | Input::PeerRelease(..)
+        | Input::Unreachable(_) => None,
     }
 }
 
@@ -326,18 +326,19 @@ fn trace_numbers(input: &Input) -> Option<[u64; 3]> {
         Input::Request(id, Request::Read) => Some([5, id.boot, id.n]),
         Input::Tick(_)
         | Input::Request(..)
-        | Input::Captured { .. }
-        | Input::Kept { .. }
+        | Input::ChunkRead { .. }
+        | Input::ChunkWritten { .. }
         | Input::Installed(_)
-        | Input::Runs(..)
-        | Input::CutOff(_) => None,
+        | Input::PeerRelease(..)
+        | Input::Unreachable(_) => None,
     }
 }
 
 /// Returns the numbers to hash instead of a write's trace line.
 fn write_trace_numbers(member: usize, write: &Write) -> [u64; 8] {
-    let Write { number, hard, entries, discard } = write;
-    let (vote, last) = (hard.vote.map_or(0, |vote| vote.0), write.last().unwrap_or_default());
+    let Write { number, hard_state: hard, entries, compact_through: discard } = write;
+    let (vote, last) =
+        (hard.vote.map_or(0, |vote| vote.0), entries.last().map(Entry::id).unwrap_or_default());
     let (count, discard) = (entries.len() as u64, discard.unwrap_or_default().index.0);
     [member as u64, *number, hard.term.0, vote, count, last.index.0, last.term.0, discard]
 }
@@ -351,45 +352,47 @@ fn is_traced(input: &Input) -> bool {
         | Input::Persisted(_)
         | Input::Applied { .. }
         | Input::Stored(_)
-        | Input::Captured { .. }
-        | Input::Kept { .. }
+        | Input::ChunkRead { .. }
+        | Input::ChunkWritten { .. }
         | Input::Installed(_)
-        | Input::Runs(..)
-        | Input::CutOff(_) => true,
+        | Input::PeerRelease(..)
+        | Input::Unreachable(_) => true,
     }
 }
 
 fn moment_of(message: &Message) -> Option<Moment> {
     match message {
         Message::AppendAccepted { .. } => Some(Moment::Accepts),
-        Message::Vote { granted: true } => Some(Moment::Votes),
-        Message::Append { entries, .. } if !entries.is_empty() => Some(Moment::Appends),
-        Message::AskLeases { .. } => Some(Moment::ForwardsLeases),
-        Message::Append { .. }
-        | Message::Vote { granted: false }
-        | Message::RequestPreVote { .. }
+        Message::RequestVoteResponse { vote_granted: true } => Some(Moment::Votes),
+        Message::AppendEntries(AppendEntries { entries, .. }) if !entries.is_empty() => {
+            Some(Moment::Appends)
+        }
+        Message::Custom(Custom::LeaseRequests { .. }) => Some(Moment::ForwardsLeases),
+        Message::AppendEntries(_)
+        | Message::RequestVoteResponse { vote_granted: false }
         | Message::PreVote { .. }
+        | Message::PreVoteResponse { .. }
         | Message::RequestVote { .. }
         | Message::AppendRejected { .. }
         | Message::Heartbeat { .. }
-        | Message::HeartbeatEcho { .. }
-        | Message::Forward { .. }
-        | Message::Returned { .. }
-        | Message::AskReadIndex { .. }
+        | Message::HeartbeatResponse { .. }
+        | Message::Custom(Custom::Forward { .. })
+        | Message::Custom(Custom::Returned { .. })
         | Message::ReadIndex { .. }
-        | Message::TellLeases { .. }
-        | Message::Snapshot { .. }
-        | Message::SnapshotKept { .. }
-        | Message::SnapshotRefused { .. }
-        | Message::AskState { .. }
-        | Message::State { .. }
-        | Message::StateKept { .. }
+        | Message::ReadIndexResponse { .. }
+        | Message::Custom(Custom::LeaseResponses { .. })
+        | Message::InstallSnapshot { .. }
+        | Message::SnapshotAck { .. }
+        | Message::SnapshotRejected { .. }
+        | Message::RecoveryRequest { .. }
+        | Message::RecoveryChunk { .. }
+        | Message::RecoveryAck { .. }
         | Message::TimeoutNow => None,
     }
 }
 
 /// Returns the arrival record for an append or heartbeat, and `None` for other messages.
 pub fn arrival(envelope: &Envelope, sent: Micros) -> Option<Arrival> {
-    let leads = matches!(envelope.message, Message::Append { .. } | Message::Heartbeat { .. });
+    let leads = matches!(envelope.message, Message::AppendEntries(_) | Message::Heartbeat { .. });
     leads.then(|| (index_of(envelope.from), envelope.term, sent))
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use quorate_core::limits::Connections;
 use quorate_core::maintenance::{AutoCompaction, HashCheck};
-use quorate_core::member::{Consensus, Inbox};
-use quorate_core::raft::{Entry, RoleKind, View};
+use quorate_core::member::{Consensus, Inbox, View};
+use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::router::{KeepAlives, Limits, Route, Waiters};
 use quorate_core::startup::{Admission, Started};
 use quorate_core::store::{Applier, Batch, Held, Image, Revision, Store};

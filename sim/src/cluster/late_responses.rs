@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::{Envelope, Message};
+use quorate_core::raft::{Custom, Envelope, Message, ReadId};
 
 use super::timeline::Phase;
 use super::{Cluster, consensus};
@@ -51,8 +51,10 @@ pub fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: 
 /// Returns the recipient's boot number and the topic, if the message is a response.
 fn response_topic(message: &Message) -> Option<(u64, Topic)> {
     match message {
-        Message::ReadIndex { boot, round, .. } => Some((*boot, Topic::Read(*round))),
-        Message::TellLeases { boot, answers, .. } => {
+        Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, .. } => {
+            Some((*boot, Topic::Read(*round)))
+        }
+        Message::Custom(Custom::LeaseResponses { boot, responses: answers, .. }) => {
             Some((*boot, Topic::Lease(answers.first()?.n)))
         }
         _ => None,
@@ -62,8 +64,12 @@ fn response_topic(message: &Message) -> Option<(u64, Topic)> {
 /// Returns the sender's boot number and the topic, if the message is a request.
 fn request_topic(message: &Message) -> Option<(u64, Topic)> {
     match message {
-        Message::AskReadIndex { boot, round } => Some((*boot, Topic::Read(*round))),
-        Message::AskLeases { boot, questions } => Some((*boot, Topic::Lease(questions.first()?.n))),
+        Message::ReadIndex { id: ReadId { session: boot, sequence: round } } => {
+            Some((*boot, Topic::Read(*round)))
+        }
+        Message::Custom(Custom::LeaseRequests { boot, requests: questions }) => {
+            Some((*boot, Topic::Lease(questions.first()?.n)))
+        }
         _ => None,
     }
 }

@@ -334,7 +334,7 @@ fn handle_output(
                 None => {
                     cluster.log(format_args!("{from} has no way to {to}"));
                     if let Some(running) = cluster.hosts[member].running() {
-                        running.inbox.push(member::Input::CutOff(crate::base::ids::id(peer)));
+                        running.inbox.push(member::Input::Unreachable(crate::base::ids::id(peer)));
                     }
                 }
                 Some(id) => {

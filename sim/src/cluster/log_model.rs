@@ -50,10 +50,10 @@ impl LogWrite {
     pub fn of(write: &Write) -> Self {
         Self {
             number: write.number,
-            hard: write.hard,
+            hard: write.hard_state,
             first: write.entries.first().map_or(Index(0), |entry| entry.index),
             entries: write.entries.iter().map(EntryDigest::of).collect(),
-            discard: write.discard,
+            discard: write.compact_through,
         }
     }
 }

@@ -17,7 +17,7 @@ pub fn report_peer_releases(cluster: &mut Cluster, member: usize) {
         }
         let release = (!cluster.runs_old_release(other)).then_some(Release::FIRST);
         if let Some(running) = cluster.hosts[member].running() {
-            running.inbox.push(Input::Runs(id(other), release));
+            running.inbox.push(Input::PeerRelease(id(other), release));
         }
     }
 }

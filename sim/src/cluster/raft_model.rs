@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use quorate_core::member::View;
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Entry, Envelope, RoleKind, View};
+use quorate_core::raft::{Entry, Envelope, RoleKind};
 use quorate_core::store::{HashStep, Store};
 use quorate_core::types::{Index, LogId, NodeId, Ticks};
 use quorate_core::wal::Write;

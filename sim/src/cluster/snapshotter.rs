@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use quorate_core::member::Input;
 use quorate_core::snap::{
-    Chunk, ChunkResult, IncomingId, Order, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
+    Chunk, ChunkOutcome, IncomingId, OutgoingId, SnapshotFiles, SnapshotSpace, SnapshotTask,
 };
 use quorate_core::snapshotter::{PendingChunk, SnapshotRejection, Snapshotter};
 use quorate_core::store::{Recent, RefillStep, Values};
-use quorate_core::types::LogId;
+use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal::{FileOp, Identity};
 
 use super::checker::Check;
@@ -38,7 +38,7 @@ pub struct Snapshots {
     snapshotter: Snapshotter,
     /// The values for the next chunk to send.
     values: Values,
-    orders: VecDeque<Order>,
+    orders: VecDeque<SnapshotTask>,
     /// Operations on the snapshot files, the first of them in progress.
     pub ops: VecDeque<FileOp>,
     /// The chunk that is being persisted. Consensus is notified when its file operations complete.
@@ -67,7 +67,8 @@ impl Snapshots {
 
     /// Whether the only pending order is to persist the last chunk of a snapshot.
     pub fn is_last_chunk_next(&self) -> bool {
-        let is_last = |order: &Order| matches!(order, Order::Keep(piece) if piece.chunk.last);
+        let is_last =
+            |order: &SnapshotTask| matches!(order, SnapshotTask::Write { chunk, .. } if chunk.last);
         self.orders.len() == 1 && self.orders.iter().all(is_last)
     }
 
@@ -105,7 +106,7 @@ impl Snapshots {
         self.snapshotter.holds_store()
     }
 
-    pub fn enqueue(&mut self, orders: Vec<Order>) {
+    pub fn enqueue(&mut self, orders: Vec<SnapshotTask>) {
         self.orders.extend(orders);
     }
 
@@ -145,7 +146,7 @@ fn finish_persisting(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) ->
     }
     let Some(persisting) = running.snapshots.persisting.take() else { return Ok(()) };
     let input = persisting.done();
-    if let Input::Kept { kept: ChunkResult::Whole(_), .. } = input
+    if let Input::ChunkWritten { outcome: ChunkOutcome::Complete(_), .. } = input
         && !durable
     {
         let what = format!(
@@ -186,7 +187,7 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
     if snapshots.ops.is_empty() {
         match snapshots.orders.pop_front() {
             None => return Ok(()),
-            Some(order @ Order::Capture { outgoing, offset, .. }) => {
+            Some(order @ SnapshotTask::Read { id: outgoing, offset, .. }) => {
                 match capture(cluster, member, outgoing, offset) {
                     Ok(Poll::Ready(())) => {}
                     Ok(Poll::Pending) => {
@@ -200,9 +201,14 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
                     Err(error) => backend_reads::exit(cluster, hooks, member, error),
                 }
             }
-            Some(Order::Release { outgoing, .. }) => snapshots.snapshotter.release(outgoing),
-            Some(Order::Keep(piece)) => persist_chunk(cluster, hooks, member, &piece, &mut ops)?,
-            Some(Order::Forget(snapshot)) => {
+            Some(SnapshotTask::Release { id: outgoing, .. }) => {
+                snapshots.snapshotter.release(outgoing)
+            }
+            Some(SnapshotTask::Write { id, from, chunk }) => {
+                persist_chunk(cluster, hooks, member, (id, from), &chunk, &mut ops)?;
+            }
+            Some(SnapshotTask::Install(_)) => unreachable!("the applier installs a snapshot"),
+            Some(SnapshotTask::Delete(snapshot)) => {
                 snapshots.snapshotter.forget(snapshot, &mut ops);
                 if snapshots.holds_store() {
                     let what = format!(
@@ -257,39 +263,39 @@ fn persist_chunk(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
-    piece: &ReceivedChunk,
+    (transfer, from): (IncomingId, NodeId),
+    chunk: &Chunk,
     ops: &mut Vec<FileOp>,
 ) -> Check {
-    let space = space_for_snapshot(cluster, member, &piece.chunk);
+    let space = space_for_snapshot(cluster, member, chunk);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let snapshots = &mut running.snapshots;
-    let received = snapshots.received.filter(|(incoming, _)| *incoming == piece.incoming);
-    let (offset, expected) = (piece.chunk.offset, received.map_or(0, |(_, end)| end));
-    snapshots.received = Some((piece.incoming, piece.chunk.end()));
+    let received = snapshots.received.filter(|(incoming, _)| *incoming == transfer);
+    let (offset, expected) = (chunk.offset, received.map_or(0, |(_, end)| end));
+    snapshots.received = Some((transfer, chunk.end()));
     if offset != 0 && offset != expected {
         let name = Name(member);
         let what =
             format!("{name} accepted a snapshot chunk at byte {offset}; expected {expected}");
         return Violation::of(Invariant::ReplicaEquality, what);
     }
-    let (persisting, error) = snapshots.snapshotter.keep(piece, space, ops);
+    let (persisting, error) = snapshots.snapshotter.keep(transfer, chunk, space, ops);
     snapshots.persisting = Some(persisting);
     let lacks_space = matches!(error, Some(SnapshotRejection::NoRoom(_)));
-    let is_first = piece.chunk.offset == 0;
+    let is_first = chunk.offset == 0;
     snapshots.ran_out_of_space = lacks_space || (snapshots.ran_out_of_space && !is_first);
     let must_accept = !snapshots.ran_out_of_space && cluster.plan.settings.corrupt_chunk_every == 0;
     cluster.out.add(Counter::ChunksWithoutSpace, u64::from(lacks_space));
-    hooks.checker.on_snapshot_chunk(cluster, member, piece.chunk.offset)?;
+    hooks.checker.on_snapshot_chunk(cluster, member, chunk.offset)?;
     let Some(error) = error else { return Ok(()) };
     let name = Name(member);
-    cluster.log(format_args!("{name} refuses {}: {error}", piece.chunk));
+    cluster.log(format_args!("{name} refuses {}: {error}", chunk));
     if !must_accept {
         return Ok(());
     }
     // The network never corrupts messages, so the sender is at fault.
     let what = format!(
-        "{name} rejected the chunk at byte {offset} from n{} ({error}); expected a valid snapshot",
-        piece.from
+        "{name} rejected the chunk at byte {offset} from n{from} ({error}); expected a valid snapshot"
     );
     Violation::of(Invariant::ReplicaEquality, what)
 }
@@ -402,12 +408,12 @@ pub fn replace_backend_step(cluster: &mut Cluster, hooks: &mut Hooks, member: us
 
 /// Flips one bit of a captured chunk.
 fn corrupt_chunk(captured: Input) -> Input {
-    let Input::Captured { outgoing, mut chunk } = captured else { return captured };
+    let Input::ChunkRead { id: outgoing, mut chunk } = captured else { return captured };
     let mut bytes = chunk.bytes.to_vec();
     let middle = bytes.len() / 2;
     if let Some(byte) = bytes.get_mut(middle) {
         *byte ^= 1;
     }
     chunk.bytes = bytes.into();
-    Input::Captured { outgoing, chunk }
+    Input::ChunkRead { id: outgoing, chunk }
 }

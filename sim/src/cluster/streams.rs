@@ -10,7 +10,7 @@ use quorate_core::link::bulk::{
     Ack, BulkFrame, Channel, FRAGMENT_OVERHEAD, Fragment, Position, Uplink, is_bulk,
 };
 use quorate_core::member::DiskReport;
-use quorate_core::raft::{Envelope, Message};
+use quorate_core::raft::{self, Envelope, Message};
 
 use super::disk_reports::Facts;
 use super::event::Event;
@@ -166,7 +166,7 @@ fn receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End, written: Written<
             let message =
                 channel.on_fragment(process, Fragment { start, is_last, bytes: &bytes }, now);
             if let Some(bytes) = message.expect("fragments exceed the maximum message size") {
-                let envelope = Envelope::decode(&bytes).expect("a reassembled message is invalid");
+                let envelope = raft::decode(&bytes).expect("a reassembled message is invalid");
                 cluster.out.add(Counter::FragmentedMessages, (start.offset > 0).into());
                 consensus::receive(cluster, hooks, envelope, written.at);
             }

@@ -2,7 +2,7 @@
 //! hub's queue closes only then.
 
 use quorate_core::member::Input;
-use quorate_core::raft::{Envelope, Message};
+use quorate_core::raft::{AppendEntries, Custom, Envelope, Message};
 use quorate_core::store::Written;
 use quorate_core::watch::WatchInput;
 
@@ -81,10 +81,13 @@ fn changes(running: &Running) -> impl Iterator<Item = &Written> {
 /// The bytes of waiting commands from other members, counted independently of the core.
 fn bytes(inbox: &[Input]) -> usize {
     let commands = inbox.iter().map(|input| match input {
-        Input::Receive(Envelope { message: Message::Append { entries, .. }, .. }) => {
-            entries.iter().map(|entry| entry.command.len()).sum()
-        }
-        Input::Receive(Envelope { message: Message::Forward { command }, .. }) => command.len(),
+        Input::Receive(Envelope {
+            message: Message::AppendEntries(AppendEntries { entries, .. }),
+            ..
+        }) => entries.iter().map(|entry| entry.command.len()).sum(),
+        Input::Receive(Envelope {
+            message: Message::Custom(Custom::Forward { command }), ..
+        }) => command.len(),
         _ => 0,
     });
     commands.sum()

@@ -167,7 +167,10 @@ impl Checker for VersionRules {
     /// The previous release closes a connection on an unknown message, so it must not receive one.
     fn on_deliver(&mut self, cluster: &Cluster, _: usize, envelope: &Envelope) -> Check {
         let to = index_of(envelope.to);
-        let is_new = matches!(envelope.message, Message::AskState { .. } | Message::State { .. });
+        let is_new = matches!(
+            envelope.message,
+            Message::RecoveryRequest { .. } | Message::RecoveryChunk { .. }
+        );
         if is_new && cluster.runs_old_release(to) {
             let what = format!(
                 "{}, but {} runs the previous release, which cannot decode that",

@@ -10,9 +10,9 @@ use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
-use quorate_core::raft::{Envelope, Message, RoleKind};
+use quorate_core::raft::{AppendEntries, Custom, Envelope, Message, RoleKind};
 use quorate_core::request::requester_of;
-use quorate_core::snap::Order;
+use quorate_core::snap::SnapshotTask;
 use quorate_core::types::{Index, NodeId, Term};
 use quorate_core::wal::Write;
 
@@ -102,7 +102,11 @@ impl Checker for Efficiency {
     fn on_inputs(&mut self, _: &Cluster, _: usize, inputs: &[Input]) -> Check {
         let commits = inputs.iter().filter_map(|input| {
             let Input::Receive(envelope) = input else { return None };
-            let Message::Append { commit, .. } = envelope.message else { return None };
+            let Message::AppendEntries(AppendEntries { leader_commit: commit, .. }) =
+                envelope.message
+            else {
+                return None;
+            };
             Some(commit)
         });
         self.leader_commit = commits.min();
@@ -160,12 +164,12 @@ impl Checker for Efficiency {
         cluster: &Cluster,
         member: usize,
         turn: &Turn,
-        orders: &[Order],
+        orders: &[SnapshotTask],
     ) -> Check {
         let retention = cluster.plan.settings.catchup_bytes as usize;
         let applied = turn.after.applied.0 as usize;
         for order in orders {
-            let Order::Capture { to, offset, .. } = *order else { continue };
+            let SnapshotTask::Read { to, offset, .. } = *order else { continue };
             let (now, receiver) = (cluster.time_of(member), &cluster.hosts[index_of(to)]);
             if offset == 0 && cluster.is_stable() && receiver.process.is_none() {
                 let what = format!("{} starts a snapshot for n{to}, which is down", Name(member));
@@ -263,8 +267,10 @@ impl Efficiency {
             chunks: BTreeSet::new(),
         });
         // The first transmission of each snapshot chunk is necessary, so it is not counted.
-        let is_chunk =
-            matches!(envelope.message, Message::Snapshot { .. } | Message::SnapshotKept { .. });
+        let is_chunk = matches!(
+            envelope.message,
+            Message::InstallSnapshot { .. } | Message::SnapshotAck { .. }
+        );
         stable.sent += u64::from(!is_chunk || !stable.chunks.insert(digest));
         let to = &cluster.hosts[index_of(envelope.to)];
         // A removed member still receives entries for two election timeouts, so that it learns of
@@ -367,27 +373,31 @@ impl Efficiency {
 /// `None` for other messages.
 fn retry_budget(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
     match message {
-        Message::Forward { .. } | Message::AskLeases { .. } => Some((REPEATS, REPEAT_EVERY)),
-        Message::AskReadIndex { .. } => Some((REPEATS + EARLY_REPEATS, REPEAT_EVERY)),
+        Message::Custom(Custom::Forward { .. }) | Message::Custom(Custom::LeaseRequests { .. }) => {
+            Some((REPEATS, REPEAT_EVERY))
+        }
+        Message::ReadIndex { .. } => Some((REPEATS + EARLY_REPEATS, REPEAT_EVERY)),
         // A keyspace request is retried after each election timeout.
-        Message::AskState { .. } => Some((REPEATS, cluster.plan.settings.election_timeout / 2)),
-        Message::RequestPreVote { .. }
-        | Message::PreVote { .. }
+        Message::RecoveryRequest { .. } => {
+            Some((REPEATS, cluster.plan.settings.election_timeout / 2))
+        }
+        Message::PreVote { .. }
+        | Message::PreVoteResponse { .. }
         | Message::RequestVote { .. }
-        | Message::Vote { .. }
-        | Message::Append { .. }
+        | Message::RequestVoteResponse { .. }
+        | Message::AppendEntries(_)
         | Message::AppendAccepted { .. }
         | Message::AppendRejected { .. }
         | Message::Heartbeat { .. }
-        | Message::HeartbeatEcho { .. }
-        | Message::Returned { .. }
-        | Message::ReadIndex { .. }
-        | Message::TellLeases { .. }
-        | Message::Snapshot { .. }
-        | Message::SnapshotKept { .. }
-        | Message::SnapshotRefused { .. }
-        | Message::State { .. }
-        | Message::StateKept { .. }
+        | Message::HeartbeatResponse { .. }
+        | Message::Custom(Custom::Returned { .. })
+        | Message::ReadIndexResponse { .. }
+        | Message::Custom(Custom::LeaseResponses { .. })
+        | Message::InstallSnapshot { .. }
+        | Message::SnapshotAck { .. }
+        | Message::SnapshotRejected { .. }
+        | Message::RecoveryChunk { .. }
+        | Message::RecoveryAck { .. }
         | Message::TimeoutNow => None,
     }
 }

@@ -150,7 +150,8 @@ pub fn sending_leader(input: &Input) -> Option<(Term, NodeId)> {
         Input::Receive(Envelope {
             from,
             term,
-            message: Message::Append { .. } | Message::Heartbeat { .. } | Message::Snapshot { .. },
+            message:
+                Message::AppendEntries(_) | Message::Heartbeat { .. } | Message::InstallSnapshot { .. },
             ..
         }) => Some((*term, *from)),
         _ => None,

@@ -4,7 +4,7 @@
 //! mistake would otherwise go unnoticed for thousands of runs.
 
 use quorate_core::member::{Input, Round};
-use quorate_core::raft::{Message, RoleKind};
+use quorate_core::raft::{AppendEntries, Message, RoleKind};
 use quorate_core::types::Index;
 
 use crate::base::violation::{Invariant, Violation};
@@ -39,17 +39,23 @@ impl Checker for FollowerCommit {
 
 /// Returns the commit limit that an input sets, if any.
 fn commit_limit(input: &Input) -> Option<CommitLimit> {
-    if let Input::Kept { .. } = input {
+    if let Input::ChunkWritten { .. } = input {
         return Some(CommitLimit::Snapshot);
     }
     let Input::Receive(envelope) = input else { return None };
-    if let Message::Append { prev, entries, commit, .. } = &envelope.message {
+    if let Message::AppendEntries(AppendEntries {
+        prev_log: prev,
+        entries,
+        leader_commit: commit,
+        ..
+    }) = &envelope.message
+    {
         return Some(CommitLimit::UpTo(Index(prev.index.0 + entries.len() as u64).min(*commit)));
     }
-    if let Message::Heartbeat { commit, .. } = &envelope.message {
+    if let Message::Heartbeat { leader_commit: commit, .. } = &envelope.message {
         return Some(CommitLimit::UpTo(*commit));
     }
-    let Message::Snapshot { chunk, .. } = &envelope.message else { return None };
+    let Message::InstallSnapshot { chunk, .. } = &envelope.message else { return None };
     Some(CommitLimit::UpTo(chunk.snapshot.index))
 }
 

@@ -194,14 +194,14 @@ fn check_remaining_log(
                     return cannot_start(format!("its WAL is partially repaired: {error}"));
                 }
             };
-            let (write, base) = (&repair.write, repair.write.discard.unwrap_or_default());
-            let log = LogModel::new(write.hard, base, &write.entries);
+            let (write, base) = (&repair.write, repair.write.compact_through.unwrap_or_default());
+            let log = LogModel::new(write.hard_state, base, &write.entries);
             return cluster.raft_model.check_disk(member, &log, repair.lost, true).map(|()| None);
         }
         Err(corruption) => return cannot_start(corruption.to_string()),
     };
     let log = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
-    cluster.raft_model.check_disk(member, &log, recovered.promised, host.repaired)?;
+    cluster.raft_model.check_disk(member, &log, recovered.lost_through, host.repaired)?;
     Ok(Some(recovered))
 }
 

@@ -38,7 +38,7 @@ impl ReadQuorum {
 
     /// Records an outgoing ReadIndex request, which shows that its sender follows the recipient.
     pub fn note_request(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) {
-        if matches!(envelope.message, Message::AskReadIndex { .. }) {
+        if matches!(envelope.message, Message::ReadIndex { .. }) {
             self.newest.insert((index_of(envelope.to), member), cluster.now);
         }
     }

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::api::Failure;
-use quorate_core::raft::{Envelope, Message, RoleKind};
+use quorate_core::raft::{AppendEntries, Custom, Envelope, Message, RoleKind};
 use quorate_core::request::requester_of;
 use quorate_core::router::Request;
-use quorate_core::snap::Order;
+use quorate_core::snap::SnapshotTask;
 use quorate_core::types::{NodeId, Term};
 
 use super::wording;
@@ -53,13 +53,14 @@ enum Data {
 
 fn data_in(message: &Message) -> Vec<Data> {
     match message {
-        Message::Append { entries, .. } => {
+        Message::AppendEntries(AppendEntries { entries, .. }) => {
             entries.iter().map(|it| Data::Entry(it.index.0)).collect()
         }
-        Message::Forward { command } => {
+        Message::Custom(Custom::Forward { command }) => {
             requester_of(command).iter().map(|it| Data::Proposal(it.n)).collect()
         }
-        Message::Snapshot { outgoing, chunk } | Message::State { outgoing, chunk } => {
+        Message::InstallSnapshot { id: outgoing, chunk }
+        | Message::RecoveryChunk { id: outgoing, chunk } => {
             vec![Data::Chunk { transfer: outgoing.0, offset: chunk.offset }]
         }
         _ => Vec::new(),
@@ -170,9 +171,11 @@ impl Checker for SlowLinks {
 
     fn on_deliver(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) -> Check {
         let Envelope { from, to, ref message, .. } = *envelope;
-        if matches!(message, Message::State { .. }) {
+        if matches!(message, Message::RecoveryChunk { .. }) {
             self.recovering.insert(member);
-        } else if matches!(message, Message::Snapshot { .. }) && self.recovering.remove(&member) {
+        } else if matches!(message, Message::InstallSnapshot { .. })
+            && self.recovering.remove(&member)
+        {
             // A recovery snapshot is useless once the leader no longer retains the next entry.
             let views = cluster.hosts[member].view().zip(cluster.hosts[index_of(from)].view());
             if views.is_some_and(|(own, leader)| own.last.index < leader.base.index) {
@@ -198,16 +201,16 @@ impl Checker for SlowLinks {
         _: &Cluster,
         member: usize,
         _: &Turn,
-        orders: &[Order],
+        orders: &[SnapshotTask],
     ) -> Check {
         for order in orders.iter().filter(|_| self.term.is_some()) {
-            let Order::Keep(keep) = order else { continue };
-            if keep.chunk.offset == 0 && !self.receivers.insert(member) {
+            let SnapshotTask::Write { chunk, .. } = order else { continue };
+            if chunk.offset == 0 && !self.receivers.insert(member) {
                 let what =
                     format!("{}'s snapshot starts over; expected it to resume", Name(member));
                 return Violation::of(Invariant::Efficiency, what);
             }
-            if keep.chunk.last {
+            if chunk.last {
                 self.receivers.remove(&member);
             }
         }

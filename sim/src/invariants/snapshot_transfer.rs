@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::member::{Input, Round};
 use quorate_core::raft::{Envelope, Message};
-use quorate_core::snap::{Chunk, Order, OutgoingId};
+use quorate_core::snap::{Chunk, OutgoingId, SnapshotTask};
 use quorate_core::types::{NodeId, Term};
 
 use crate::base::time::{Span, TICK};
@@ -36,7 +36,7 @@ impl SnapshotTransfer {
     fn note_dropped_snapshot(&mut self, member: usize, round: &Round) {
         if let Some(last) = self.last_chunks.get_mut(&member) {
             last.is_acknowledged &=
-                !round.orders.iter().any(|order| matches!(order, Order::Forget(_)));
+                !round.orders.iter().any(|order| matches!(order, SnapshotTask::Delete(_)));
         }
     }
 }
@@ -116,13 +116,14 @@ impl Checker for SnapshotTransfer {
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, _: &Turn, round: &Round) -> Check {
         self.note_dropped_snapshot(member, round);
         let (now, min_wait) = (cluster.time_of(member), cluster.election_timeout().0 * TICK);
-        if round.orders.iter().any(|order| matches!(order, Order::Keep(_))) {
+        if round.orders.iter().any(|order| matches!(order, SnapshotTask::Write { .. })) {
             self.accepted[member] = Some(now);
             return Ok(());
         }
-        let is_request = |envelope: &Envelope| matches!(envelope.message, Message::AskState { .. });
-        let is_rejection = |it: &Envelope| matches!(it.message, Message::SnapshotRefused { .. });
-        let abandons = round.orders.iter().any(|order| matches!(order, Order::Forget(_)))
+        let is_request =
+            |envelope: &Envelope| matches!(envelope.message, Message::RecoveryRequest { .. });
+        let is_rejection = |it: &Envelope| matches!(it.message, Message::SnapshotRejected { .. });
+        let abandons = round.orders.iter().any(|order| matches!(order, SnapshotTask::Delete(_)))
             && round.sends.iter().any(is_request)
             && !round.sends.iter().any(is_rejection);
         let idle = self.accepted[member].map(|at| now.usable_since(at));
@@ -144,8 +145,8 @@ impl Checker for SnapshotTransfer {
     /// Records a member's response to a chunk.
     fn on_send(&mut self, _: &Cluster, member: usize, envelope: &Envelope, _: u64) -> Check {
         let end = match envelope.message {
-            Message::SnapshotKept { end, .. } => Some(end),
-            Message::SnapshotRefused { .. } | Message::AppendAccepted { .. } => None,
+            Message::SnapshotAck { offset: end, .. } => Some(end),
+            Message::SnapshotRejected { .. } | Message::AppendAccepted { .. } => None,
             _ => return Ok(()),
         };
         if let Some(last) = self.last_chunks.get_mut(&member) {
@@ -159,7 +160,7 @@ impl Checker for SnapshotTransfer {
 fn received_chunk(input: &Input) -> Option<(&Envelope, OutgoingId, &Chunk)> {
     let Input::Receive(envelope) = input else { return None };
     match &envelope.message {
-        Message::Snapshot { outgoing, chunk } => Some((envelope, *outgoing, chunk)),
+        Message::InstallSnapshot { id: outgoing, chunk } => Some((envelope, *outgoing, chunk)),
         _ => None, // A requested keyspace may have come from another peer by now.
     }
 }

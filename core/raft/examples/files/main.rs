@@ -49,7 +49,7 @@ impl Server {
         let disk = Disk::open(directory.join(format!("{id}.jsonl")), Membership::new(BOOTSTRAP))?;
         let mut config = Config::new(id, seed);
         config.limits.compaction_batch = 1; // Compact even this short log.
-        let raft = Raft::try_new(config, disk.storage().initial_state())?;
+        let raft = Raft::new(config, disk.storage().initial_state())?;
         Ok(Self { raft, applier: Applier::new(Words::default(), disk.storage()), disk })
     }
 
@@ -73,7 +73,6 @@ impl Server {
                     println!("snapshot {} arrives from the leader", snapshot.last);
                     disk.update(|storage| storage.stage_snapshot(snapshot))
                 })?,
-                other => return Err(format!("unsupported output: {other:?}").into()),
             }
         }
         let applied = applier.last_applied().index;

@@ -69,7 +69,7 @@ impl Node {
         (config.limits.compaction_batch, config.limits.trailing_entries) = (1, 2);
         config.strict = true;
         let mut node = Self {
-            raft: Raft::try_new(config, storage.initial_state())?,
+            raft: Raft::new(config, storage.initial_state())?,
             applier: Applier::new(Machine::default(), &storage),
             storage,
             unconfirmed: VecDeque::new(),
@@ -178,7 +178,6 @@ impl Node {
                     self.report_restore();
                 }
             }
-            other => return Err(format!("unknown output {other:?}").into()),
         }
         Ok(())
     }

@@ -17,7 +17,8 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let start = |id| Raft::new(Config::new(id, id.0), InitialState::new(Membership::new(OLD)));
+        let start =
+            |id| Raft::new(Config::new(id, id.0), InitialState::new(Membership::new(OLD))).unwrap();
         Self { nodes: IDS.map(start), applied: Default::default(), is_busy: false }
     }
 

@@ -46,7 +46,7 @@ impl Cluster {
         let start = |id: NodeId| {
             let mut config = Config::new(id, id.0);
             configure(&mut config);
-            Raft::new(config, disk.initial_state())
+            Raft::new(config, disk.initial_state()).unwrap()
         };
         let nodes = ids(0..5).into_iter().map(start).collect();
         let mut applier = Applier::new(Text::default(), &disk);
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     pub fn restart(&mut self, n: usize) {
-        self.nodes[n] = Raft::new(self.node(n).config().clone(), self.disks[n].initial_state());
+        self.nodes[n] = Raft::new(*self.node(n).config(), self.disks[n].initial_state()).unwrap();
         self.appliers[n] = Applier::new(Text::default(), &self.disks[n]);
     }
 
@@ -113,7 +113,6 @@ impl Cluster {
                     self.nodes[to].step(envelope);
                 }
             }
-            other => panic!("unexpected {other:?}"),
         }
     }
 }

@@ -46,7 +46,7 @@ fn request(random: &mut Random, cluster: &mut Cluster, source: &Node, n: usize) 
 
     let some = ids((0..5).filter(|_| random.below(2) == 0));
     let raft = &mut cluster.nodes[n];
-    match random.below(26) {
+    match random.below(24) {
         0 => raft.transfer_leadership(id),
         1 => raft.send_custom(id, ()),
         2 => raft.report_down(id),
@@ -60,17 +60,15 @@ fn request(random: &mut Random, cluster: &mut Cluster, source: &Node, n: usize) 
         10..13 => _ = raft.change_membership(Membership::new(some).with_learners([id])),
         13 => _ = raft.campaign(),
         14 => raft.tick(pick(random, &[source.election_elapsed(), Ticks(u64::MAX)])),
-        15 => raft.set_limits(source.config().limits),
-        16 => raft.set_elections(source.config().elections),
-        17 => raft.pause_appends(random.below(4) == 0),
-        18 => {
+        15 => raft.pause_appends(random.below(4) == 0),
+        16 => {
             let repeated = raft.confirmed_reads().next().map(|(id, _)| id);
             raft.read_index(repeated.unwrap_or(ReadId { session: 0, sequence: one.0 }));
         }
-        19 => raft.apply_progressed(),
-        20 => cluster.checkpoint(n),
-        21 => cluster.restart(n),
-        22 => cluster.isolated = vec![pick(random, &[n, 5, 5])],
+        17 => raft.apply_progressed(),
+        18 => cluster.checkpoint(n),
+        19 => cluster.restart(n),
+        20 => cluster.isolated = vec![pick(random, &[n, 5, 5])],
         _ => _ = raft.propose("x".into()),
     }
 }
@@ -97,7 +95,6 @@ fn misreport(random: &mut Random, cluster: &Cluster, raft: &mut Raft, n: usize) 
             }
             raft.step(envelope);
         }
-        other => panic!("unexpected {other:?}"),
     }
     _ = raft.flush();
 }

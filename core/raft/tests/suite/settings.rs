@@ -12,11 +12,11 @@ type Case<T> = (fn(&mut T), StartError);
 fn try_new(seed: u64, change: impl Fn(&mut Config)) -> Result<Raft, StartError> {
     let mut config = Config::new(NodeId(0), seed);
     change(&mut config);
-    Raft::try_new(config, InitialState::new(voters(0..3)))
+    Raft::new(config, InitialState::new(voters(0..3)))
 }
 
 #[test]
-fn unworkable_settings_are_rejected_or_adjusted() {
+fn unworkable_settings_are_rejected() {
     let cases: [Case<Config>; _] = [
         (|it| it.election_timeout = Ticks(0), HeartbeatInterval),
         (|it| it.election_timeout = Ticks(4), HeartbeatInterval),
@@ -32,17 +32,6 @@ fn unworkable_settings_are_rejected_or_adjusted() {
     ];
     for (change, error) in cases {
         assert_eq!(try_new(0, change).err(), Some(error));
-        let mut cluster = Cluster::new(|config| {
-            config.limits.cached_entries = 0; // The new node will need a snapshot.
-            change(config);
-        });
-        assert!(try_new(0, |config| config.clone_from(cluster.node(0).config())).is_ok());
-        cluster.nodes[0].propose("x".into()).unwrap();
-        cluster.run(20);
-        cluster.nodes[0].change_membership(voters(0..4)).unwrap();
-        cluster.run(500);
-        assert_eq!(cluster.appliers[3].machine().0, b"x", "{error}");
-        assert_eq!(cluster.node(0).current_term(), Term(1), "{error}");
     }
 }
 
@@ -59,7 +48,7 @@ fn inconsistent_storage_is_rejected() {
         (|it| it.applied = id(7, 1), AppliedNotInLog(id(7, 1))),
         (|it| it.recover_from = Some(Vec::new()), AppliedNotInLog(id(6, 1))),
     ];
-    let start = |state| <Raft>::try_new(Config::new(NodeId(0), 0), state).err();
+    let start = |state| <Raft>::new(Config::new(NodeId(0), 0), state).err();
     for (change, error) in cases {
         let mut state = InitialState::new(voters(0..3));
         (state.hard_state.term, state.base, state.applied) = (Term(2), id(5, 1), id(6, 1));
@@ -75,17 +64,12 @@ fn election_timeouts_cover_their_range() {
     for (maximum, range) in [(None, 15..=29), (Some(15), 15..=15), (Some(18), 15..=18)] {
         let mut elections = Elections::DEFAULT;
         elections.max_timeout = maximum.map(Ticks);
-        for is_set_later in [false, true] {
-            let timeout = |seed| {
-                let first = if is_set_later { Elections::DEFAULT } else { elections };
-                let change =
-                    |it: &mut Config| (it.election_timeout, it.elections) = (Ticks(15), first);
-                let mut raft = try_new(seed, change).unwrap();
-                raft.set_elections(elections);
-                raft.node().randomized_election_timeout().0
-            };
-            assert_eq!((0..200).map(timeout).collect::<BTreeSet<_>>(), range.clone().collect());
-        }
+        let change = |config: &mut Config| {
+            config.election_timeout = Ticks(15);
+            config.elections = elections;
+        };
+        let timeout = |seed| try_new(seed, change).unwrap().node().randomized_election_timeout().0;
+        assert_eq!((0..200).map(timeout).collect::<BTreeSet<_>>(), range.collect());
     }
 }
 

@@ -36,7 +36,7 @@ pub use self::reassembly::{MAX_MESSAGE_BYTES, Oversized};
 use self::window::Window;
 use super::TimeoutScale;
 use crate::member::{RETRY_INTERVAL, request_timeout};
-use crate::raft::{Envelope, Message};
+use crate::raft::{Custom, Envelope, Message};
 use crate::types::{Ticks, duration};
 
 /// The server's smallest fragment, which fits one packet.
@@ -130,11 +130,11 @@ pub struct Channel {
 pub fn is_bulk(message: &Message) -> bool {
     matches!(
         message,
-        Message::Append { .. }
-            | Message::Forward { .. }
-            | Message::Returned { .. }
-            | Message::Snapshot { .. }
-            | Message::State { .. }
+        Message::AppendEntries(_)
+            | Message::Custom(Custom::Forward { .. })
+            | Message::Custom(Custom::Returned { .. })
+            | Message::InstallSnapshot { .. }
+            | Message::RecoveryChunk { .. }
     )
 }
 
@@ -179,7 +179,7 @@ impl Channel {
 
     /// Observes a message that bypasses the channel. Its term may make queued ones obsolete.
     pub fn on_bypass(&mut self, envelope: &Envelope) {
-        if !matches!(envelope.message, Message::RequestPreVote { .. }) {
+        if !matches!(envelope.message, Message::PreVote { .. }) {
             self.queue.observe_term(envelope.term);
         }
     }

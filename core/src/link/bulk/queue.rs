@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use super::{Fragment, Position};
 use crate::member::load;
-use crate::raft::{Envelope, Message};
+use crate::raft::{self, AppendEntries, Custom, Envelope, Message};
 use crate::snap::OutgoingId;
 use crate::types::{Index, Term};
 
@@ -58,18 +58,27 @@ enum Replication {
 
 /// Whether a bulk message is more than a poll or a commit index.
 pub(super) fn has_data(message: &Message) -> bool {
-    !matches!(message, Message::Append { entries, .. } if entries.is_empty())
+    !matches!(message, Message::AppendEntries(AppendEntries { entries, .. }) if entries.is_empty())
 }
 
 fn is_replication(queued: &Queued) -> bool {
-    matches!(queued.envelope.message, Message::Append { .. } | Message::Snapshot { .. })
+    matches!(queued.envelope.message, Message::AppendEntries(_) | Message::InstallSnapshot { .. })
 }
 
 /// Extends an AppendEntries by `next`, if that continues it.
 fn merge(first: &mut Envelope, next: &Envelope) -> bool {
-    if let Message::Append { prev, entries, commit, quiet } = &mut first.message
-        && let Message::Append { prev: end, entries: more, commit: latest, quiet: is_quiet } =
-            &next.message
+    if let Message::AppendEntries(AppendEntries {
+        prev_log: prev,
+        entries,
+        leader_commit: commit,
+        commit_only: quiet,
+    }) = &mut first.message
+        && let Message::AppendEntries(AppendEntries {
+            prev_log: end,
+            entries: more,
+            leader_commit: latest,
+            commit_only: is_quiet,
+        }) = &next.message
         && first.term == next.term
         && entries.last().map_or(prev.index, |entry| entry.index) == end.index
     {
@@ -116,20 +125,23 @@ impl Queue {
 
     /// Drops earlier entries and chunks if `message` does not continue them.
     fn drop_replaced(&mut self, message: &Message) {
-        let (expected, next) = if let Message::Append { prev, entries, .. } = message
-            && let Some(last) = entries.last()
-        {
-            (Replication::EntriesThrough(prev.index), Replication::EntriesThrough(last.index))
-        } else if let Message::Snapshot { outgoing, .. } = *message {
-            (Replication::Snapshot(outgoing), Replication::Snapshot(outgoing))
-        } else {
-            if let Message::State { outgoing, .. } = *message
-                && self.recovery.replace(outgoing) != Some(outgoing)
+        let (expected, next) =
+            if let Message::AppendEntries(AppendEntries { prev_log: prev, entries, .. }) = message
+                && let Some(last) = entries.last()
             {
-                self.drop_if(|queued| matches!(queued.envelope.message, Message::State { .. }));
-            }
-            return;
-        };
+                (Replication::EntriesThrough(prev.index), Replication::EntriesThrough(last.index))
+            } else if let Message::InstallSnapshot { id: outgoing, .. } = *message {
+                (Replication::Snapshot(outgoing), Replication::Snapshot(outgoing))
+            } else {
+                if let Message::RecoveryChunk { id: outgoing, .. } = *message
+                    && self.recovery.replace(outgoing) != Some(outgoing)
+                {
+                    self.drop_if(|queued| {
+                        matches!(queued.envelope.message, Message::RecoveryChunk { .. })
+                    });
+                }
+                return;
+            };
         if self.replication.replace(next) != Some(expected) {
             self.drop_if(is_replication);
         }
@@ -142,7 +154,7 @@ impl Queue {
         if self.encoded.replace(number) != Some(number) {
             self.first_unstarted = self.first_unstarted.max(number + 1);
             self.buffer.clear();
-            envelope.encode(&mut self.buffer);
+            raft::encode(&envelope, &mut self.buffer);
         }
         let offset = if self.sent.message == number { self.sent.offset } else { 0 };
         let rest = &self.buffer[offset as usize..];
@@ -165,8 +177,9 @@ impl Queue {
         loop {
             let next = self.messages.get(index)?;
             let has_started = next.number == self.sent.message && self.sent.offset > 0;
-            let has_expired = matches!(next.envelope.message, Message::Forward { .. })
-                && now.saturating_sub(next.queued_at) > self.request_timeout;
+            let has_expired =
+                matches!(next.envelope.message, Message::Custom(Custom::Forward { .. }))
+                    && now.saturating_sub(next.queued_at) > self.request_timeout;
             if has_started || !has_expired {
                 return Some(index);
             }

@@ -5,7 +5,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::*;
-use crate::raft::Entry;
+use crate::raft::{self, AppendEntries, Custom, Entry};
 use crate::random::Random;
 use crate::types::{Index, LogId, NodeId, Term};
 
@@ -26,11 +26,19 @@ fn append(index: u64, bytes: usize) -> Envelope {
     let command = (0..bytes).map(|at| (at as u64 % 251 + index) as u8).collect();
     let entries = vec![Entry { index: Index(index), term: Term(1), command }];
     let prev = LogId { index: Index(index - 1), term: Term(1) };
-    in_term(1, Message::Append { prev, entries, commit: Index(0), quiet: false })
+    in_term(
+        1,
+        Message::AppendEntries(AppendEntries {
+            prev_log: prev,
+            entries,
+            leader_commit: Index(0),
+            commit_only: false,
+        }),
+    )
 }
 
 fn forward() -> Envelope {
-    in_term(1, Message::Forward { command: vec![1].into() })
+    in_term(1, Message::Custom(Custom::Forward { command: vec![1].into() }))
 }
 
 /// Delivers everything that is queued, without delay.
@@ -41,7 +49,7 @@ fn drain(sender: &mut Channel, now: Duration) -> Vec<Envelope> {
             BulkFrame::AckRequest(id) => sender.on_ack(Ack::new(id, now), now),
             BulkFrame::Fragment(fragment) => {
                 let message = receiver.on_fragment(1, fragment, now).unwrap();
-                received.extend(message.map(|bytes| Envelope::decode(&bytes).unwrap()));
+                received.extend(message.map(|bytes| raft::decode(&bytes).unwrap()));
             }
         }
     }
@@ -62,7 +70,10 @@ fn share(
     rtt: u32,
     delay: u32,
 ) -> (usize, Duration, Duration) {
-    let message = in_term(1, Message::Returned { term: Term(1), command: vec![0; 1 << 20].into() });
+    let message = in_term(
+        1,
+        Message::Custom(Custom::Returned { term: Term(1), command: vec![0; 1 << 20].into() }),
+    );
     let mut acks = vec![VecDeque::new(); channels.len()];
     let (mut busy, mut sent, mut longest) = (START, 0, START);
     let end = MILLI * (start + 30_000);
@@ -180,7 +191,7 @@ fn messages_arrive_once_and_in_order_across_routes() {
                 Some(Ok((start, is_last, bytes))) => {
                     let fragment = Fragment { start, is_last, bytes: &bytes };
                     let message = receiver.on_fragment(1, fragment, now).unwrap();
-                    received.extend(message.map(|bytes| Envelope::decode(&bytes).unwrap()));
+                    received.extend(message.map(|bytes| raft::decode(&bytes).unwrap()));
                 }
                 Some(Err(id)) if random.below(4) > 0 => sender.on_ack(Ack::new(id, now), now),
                 Some(Err(_)) | None => {}
@@ -216,7 +227,7 @@ fn obsolete_messages_are_not_sent() {
     assert!(rewound.push(append(3, 9), START));
     assert_eq!(drain(&mut rewound, START), [forward(), append(3, 9)]);
     let mut deposed = queued();
-    deposed.on_bypass(&in_term(2, Message::Vote { granted: true }));
+    deposed.on_bypass(&in_term(2, Message::RequestVoteResponse { vote_granted: true }));
     assert_eq!(drain(&mut deposed, START), [forward()]);
 }
 
@@ -227,7 +238,9 @@ fn waiting_appends_are_merged_unless_an_earlier_route_has_carried_them() {
     channel.connect(Some(1), START);
     assert!((2..5).all(|index| channel.push(append(index, 9), START)));
     let indexes = drain(&mut channel, START).into_iter().map(|envelope| {
-        let Message::Append { entries, .. } = envelope.message else { panic!("{envelope}") };
+        let Message::AppendEntries(AppendEntries { entries, .. }) = envelope.message else {
+            panic!("{envelope}")
+        };
         entries.iter().map(|entry| entry.index.0).collect::<Vec<_>>()
     });
     assert_eq!(indexes.collect::<Vec<_>>(), [vec![1], vec![2, 3, 4]]);

@@ -30,12 +30,12 @@ pub struct HangDetector {
 impl HangDetector {
     /// Call it every tick. `wal_wait` is how long the WAL's current batch has been running.
     pub fn update(&mut self, raft: &Raft, now: Ticks, wal_wait: Ticks, is_left_behind: bool) {
-        let (log, applied) = (raft.node().log(), raft.last_applied());
+        let (log, applied) = (raft.node().log(), raft.node().last_applied());
         let unchanged = self.apply_since.filter(|(index, _)| *index == applied);
         // A member that has lost its backend waits for a peer's snapshot, not for its disk.
         let has_work = log.applying_index() > applied && !raft.is_apply_blocked();
         self.apply_since = unchanged.or(has_work.then_some((applied, now)));
-        self.chunk_since.take_if(|_| !raft.is_receiving_snapshot());
+        self.chunk_since.take_if(|_| raft.pending().incoming_snapshots == 0);
         let hang = if wal_wait.max(self.chunk_wait(now)) >= TIMEOUT {
             // An older leader does not report that it has left this member behind.
             let lacks_committed = is_left_behind || log.commit_index() > log.durable_index();

@@ -187,7 +187,7 @@ impl DiskMonitor {
         }
         if let Some(DiskReport { flags, last_index, .. }) = report
             && flags.needs_snapshot
-            && last_index < raft.last_applied()
+            && last_index < raft.node().last_applied()
         {
             // Earlier snapshots were rejected under a stricter limit.
             if self.report_of(peer).is_some_and(|before| !before.flags.needs_snapshot) {
@@ -239,10 +239,10 @@ impl DiskMonitor {
             self.state_below_reserve(raft, data.free.min(wal.free))
         };
         raft.pause_appends(self.state.pauses_appends());
-        let leader = raft.leader_id().and_then(|leader| self.report_of(leader));
+        let leader = raft.node().leader_id().and_then(|leader| self.report_of(leader));
         let is_needed = leader.is_some_and(|report| !report.flags.quorum_has_space);
         self.needs_snapshot = self.state == SpaceState::Paused && is_needed;
-        if self.state == SpaceState::Paused && raft.is_leader() {
+        if self.state == SpaceState::Paused && raft.node().is_leader() {
             self.transfer_for_space(raft);
         }
         let is_left_behind = leader.is_some_and(|report| report.commits_without_recipient);
@@ -280,7 +280,7 @@ impl DiskMonitor {
             && !membership.is_quorum(|id| !self.is_full(id))
         {
             SpaceState::QuorumFull
-        } else if membership.is_quorum(|id| id != raft.id()) {
+        } else if membership.is_quorum(|id| id != raft.node().id()) {
             SpaceState::Available
         } else {
             SpaceState::Required
@@ -288,8 +288,8 @@ impl DiskMonitor {
     }
 
     fn state_below_reserve(&self, raft: &Raft, free: u64) -> SpaceState {
-        let may_pause = match raft.leader_id() {
-            Some(_) if raft.is_leader() => Some(self.quorum_has_space),
+        let may_pause = match raft.node().leader_id() {
+            Some(_) if raft.node().is_leader() => Some(self.quorum_has_space),
             Some(leader) => self.report_of(leader).map(|report| {
                 let is_too_late = report.backlog.saturating_mul(COPIES) > free;
                 report.flags.quorum_has_space || (self.state.pauses_appends() && is_too_late)
@@ -312,7 +312,7 @@ impl DiskMonitor {
 
     fn transfer_if_slow(&mut self, raft: &mut Raft) -> Option<(NodeId, Ticks)> {
         let (latency, limit) = (self.fsyncs.latency(self.now), Ticks(self.election_timeout.0 / 2));
-        let is_slow = raft.is_leader()
+        let is_slow = raft.node().is_leader()
             && latency > limit
             && raft.node().membership().is_quorum(|id| self.is_much_faster(id, latency));
         if !is_slow {
@@ -381,7 +381,8 @@ fn transfer(raft: &mut Raft, eligible: impl Fn(NodeId) -> bool) -> Option<NodeId
     if raft.node().is_transferring() {
         return None;
     }
-    let is_ready = |id| raft.is_voter(id) && raft.has_caught_up(id) && eligible(id);
+    let is_ready =
+        |id| raft.node().membership().counts(id) && raft.node().has_caught_up(id) && eligible(id);
     let target = raft.node().best_successor(is_ready)?;
     raft.transfer_leadership(target);
     Some(target)

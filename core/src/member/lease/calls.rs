@@ -12,7 +12,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::member::RETRY_INTERVAL;
-use crate::raft::LeaseQuestion;
+use crate::raft::LeaseRequest;
 use crate::types::{Index, LeaseId, LeaseLife, Ticks};
 
 /// Pending requests, by request number.
@@ -46,7 +46,7 @@ impl Calls {
     }
 
     /// Returns the requests to send, and starts their retry timers.
-    pub fn take_unsent(&mut self, now: Ticks) -> Vec<LeaseQuestion> {
+    pub fn take_unsent(&mut self, now: Ticks) -> Vec<LeaseRequest> {
         if self.next_retry <= now {
             self.next_retry = Ticks(now.0 + RETRY_INTERVAL.0);
         }
@@ -54,7 +54,7 @@ impl Calls {
         for n in self.unsent.drain(..) {
             if let Some(call) = self.pending.get_mut(&n) {
                 call.sent_at = now;
-                requests.push(LeaseQuestion { n, lease: call.lease, renew: call.renew });
+                requests.push(LeaseRequest { n, lease: call.lease, renew: call.renew });
             }
         }
         requests

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::member::View;
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Config, Envelope, Message, Output, Raft, Reader, RoleKind};
-use quorate_core::snap::Order;
+use quorate_core::raft::{
+    AppendEntries, Config, Envelope, Message, Output, Raft, ReadId, RoleKind,
+};
+use quorate_core::snap::SnapshotTask;
 use quorate_core::types::{Index, LogId, NodeId, Term, Ticks};
 
 use crate::raft::node::Node;
@@ -42,7 +45,7 @@ impl Checker {
         let log = &node.written;
         let newest = log.entries.iter().rev().find_map(|it| Configuration::in_command(&it.command));
         let newest = newest.or_else(|| (!node.raft.is_recovering()).then(|| self.voters(log.base)));
-        let active = node.raft.membership();
+        let active = node.raft.node().membership();
         assert!(
             newest.as_ref().is_none_or(|it| it == active),
             "the configuration is {active}, not {newest:?}"
@@ -51,7 +54,7 @@ impl Checker {
 
     /// Returns whether the node is leader, and has flushed since its election.
     pub fn has_seen_lead(&self, raft: &Raft) -> bool {
-        raft.is_leader() && self.leaders.contains_key(&raft.current_term())
+        raft.node().is_leader() && self.leaders.contains_key(&raft.node().current_term())
     }
 
     /// Returns the number of committed entries.
@@ -65,13 +68,7 @@ impl Checker {
         self.reads.len() as u64 - 1
     }
 
-    pub fn confirmed(&self, reader: Reader, index: Index) {
-        let (Reader::Own { round } | Reader::Leases { round } | Reader::Peer { round, .. }) =
-            reader;
-        self.check_read(round, index);
-    }
-
-    fn check_read(&self, round: u64, index: Index) {
+    pub fn check_read(&self, round: u64, index: Index) {
         let min_index = self.reads[round as usize];
         assert!(index.0 >= min_index as u64, "a read at {index}, after {min_index} was committed");
     }
@@ -79,14 +76,14 @@ impl Checker {
     /// Checks and records a node's state after a flush. `node.written` must include that flush's
     /// writes.
     pub fn observe(&mut self, node: &Node) {
-        let (id, view, log) = (node.raft.id(), node.raft.view(), &node.written);
+        let (id, view, log) = (node.raft.node().id(), View::of(node.raft.node()), &node.written);
         expect_eq!(view.last, log.last(), "{id} has other entries than it writes");
         let durable = log.at(view.durable);
         assert!(
             durable.is_none_or(|it| node.disk.log.covers(it)),
             "{id} has not persisted {durable:?}"
         );
-        let may_lead = node.disk.promised.is_none() && !node.raft.is_recovering();
+        let may_lead = node.disk.lost_through.is_none() && !node.raft.is_recovering();
         assert!(may_lead || view.role == RoleKind::Follower, "{node} campaigns despite data loss");
         if view.role == RoleKind::Leader {
             self.note_leader(id, view.term, log);
@@ -126,23 +123,26 @@ impl Checker {
         let (Envelope { from, to, term, message }, disk) = (envelope, &node.disk);
         // A later term may have overwritten the state that the message depends on.
         let is_same_term = disk.log.hard.term == *term;
-        if let Message::RequestVote { last } = message {
+        if let Message::RequestVote { last_log: last } = message {
             self.candidates.insert((*term, *from), *last);
-        } else if let Message::Heartbeat { round, .. } = message {
+        } else if let Message::Heartbeat { read_round: round, .. } = message {
             self.rounds.insert(*term, *round);
-        } else if let Message::HeartbeatEcho { round: round @ 1.. } = message {
+        } else if let Message::HeartbeatResponse { read_round: round @ 1.. } = message {
             assert!(self.rounds.get(term) >= Some(round), "{envelope} echoes an unknown round");
-        } else if let Message::ReadIndex { round, index, .. } = message {
+        } else if let Message::ReadIndexResponse { id: ReadId { sequence: round, .. }, index } =
+            message
+        {
             self.check_read(*round, *index);
-        } else if *message == (Message::Vote { granted: true }) {
+        } else if *message == (Message::RequestVoteResponse { vote_granted: true }) {
             let is_durable = disk.log.hard.term > *term || disk.log.hard.vote == Some(*to);
             let last = self.candidates[&(*term, *to)];
-            let is_recent = disk.promised.is_none_or(|promised| last.is_as_recent_as(promised));
+            let is_recent =
+                disk.lost_through.is_none_or(|lost_through| last.is_as_recent_as(lost_through));
             assert!(
                 is_durable && is_recent,
                 "{envelope} is not durable, or is for a stale log: {disk:?}"
             );
-        } else if let Message::AppendAccepted { matched } = message
+        } else if let Message::AppendAccepted { match_index: matched } = message
             && is_same_term
             && let Some(at) = matched.0.checked_sub(1)
         {
@@ -162,7 +162,7 @@ pub fn check_electable(nodes: &[Node]) {
     for down in corrupt.map_or(0..nodes.len(), |at| at..at + 1) {
         let up = |id: NodeId| nodes.get(id.0 as usize - 1).filter(|_| id.0 as usize - 1 != down);
         let can_win = |node: &Node| {
-            let (id, log) = (node.raft.id(), node.raft.node().log());
+            let (id, log) = (node.raft.node().id(), node.raft.node().log());
             let votes = |it| {
                 up(it).is_some_and(|it| log.last().is_as_recent_as(it.raft.node().log().last()))
             };
@@ -180,12 +180,19 @@ pub fn check_electable(nodes: &[Node]) {
 /// Checks that a node that has lost entries would not vote for a candidate with the same truncated
 /// log. Random elections rarely exercise this.
 pub fn check_rejects_own_log(node: &Node, from: NodeId) {
-    let (to, term, last) =
-        (node.raft.id(), node.raft.current_term().next(), node.raft.node().log().last());
-    if node.disk.promised.is_some_and(|promised| !last.is_as_recent_as(promised)) {
+    let (to, term, last) = (
+        node.raft.node().id(),
+        node.raft.node().current_term().next(),
+        node.raft.node().log().last(),
+    );
+    if node.disk.lost_through.is_some_and(|lost_through| !last.is_as_recent_as(lost_through)) {
         let mut raft = node.raft.clone();
-        raft.step(Envelope { from, to, term, message: Message::RequestVote { last } });
-        assert_ne!(raft.view().vote, Some(from), "{node} would vote for a log like its own");
+        raft.step(Envelope { from, to, term, message: Message::RequestVote { last_log: last } });
+        assert_ne!(
+            View::of(raft.node()).vote,
+            Some(from),
+            "{node} would vote for a log like its own"
+        );
     }
 }
 
@@ -194,14 +201,14 @@ pub fn check_rejects_own_log(node: &Node, from: NodeId) {
 /// timeout.
 pub fn tick_and_check(node: &mut Node, election: Ticks) {
     let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
-    let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
+    let waits = is_unsynced && View::of(node.raft.node()).role == RoleKind::Candidate;
     node.raft.tick(Ticks(1));
     node.unacked_chunks.values_mut().for_each(|ticks| *ticks += 1);
     assert!(
-        !waits || node.raft.view().role == RoleKind::Candidate,
+        !waits || View::of(node.raft.node()).role == RoleKind::Candidate,
         "{node} times out before requesting votes"
     );
-    if node.raft.is_leader() {
+    if node.raft.node().is_leader() {
         check_stall(node, election);
     }
 }
@@ -209,7 +216,7 @@ pub fn tick_and_check(node: &mut Node, election: Ticks) {
 /// Checks that a leader reports a stall only after waiting two election timeouts for one entry, not
 /// merely because it is always busy. Its store may take 3 s longer.
 fn check_stall(node: &mut Node, election: Ticks) {
-    let view = node.raft.view();
+    let view = View::of(node.raft.node());
     node.ticks.retain(|(term, _)| *term == view.term);
     node.ticks.push((view.term, view.commit));
     let then = node.ticks.iter().nth_back(2 * election.0 as usize - 1);
@@ -224,19 +231,25 @@ fn check_stall(node: &mut Node, election: Ticks) {
 /// Delivers a message. A node without its store accepts each matching append, because a quorum may need
 /// it, until its backlog exceeds `max_unapplied` and the leader has committed enough to send a snapshot.
 pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64) {
-    if let Message::SnapshotKept { outgoing, .. } = envelope.message {
+    if let Message::SnapshotAck { id: outgoing, .. } = envelope.message {
         node.unacked_chunks.remove(&(envelope.from, outgoing));
     }
     let raft = &mut node.raft;
-    let before = raft.view();
+    let before = View::of(raft.node());
     let (mut due, mut is_full) = (None, false);
-    if let Message::Append { prev, entries, commit, .. } = &envelope.message
+    if let Message::AppendEntries(AppendEntries {
+        prev_log: prev,
+        entries,
+        leader_commit: commit,
+        ..
+    }) = &envelope.message
         && raft.is_recovering()
     {
         let backlog = raft.node().log().bytes_between(before.base.index, before.commit);
         is_full = backlog > max_unapplied && *commit >= before.base.index;
-        let fits =
-            !is_full && envelope.term >= raft.current_term() && raft.node().log().contains(*prev);
+        let fits = !is_full
+            && envelope.term >= raft.node().current_term()
+            && raft.node().log().contains(*prev);
         due = entries.last().filter(|_| fits).map(|entry| entry.id());
     }
     raft.step(envelope);
@@ -254,30 +267,33 @@ pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64
 /// transfer is aborted. Otherwise each lost chunk would cost a whole snapshot.
 pub fn check_retransmissions(node: &mut Node, outputs: &[Output], election: Ticks) {
     for output in outputs {
-        if let Output::Send(Envelope { to, message: Message::Snapshot { outgoing, .. }, .. }) =
-            output
+        if let Output::Send(Envelope {
+            to,
+            message: Message::InstallSnapshot { id: outgoing, .. },
+            ..
+        }) = output
         {
             node.unacked_chunks.insert((*to, *outgoing), 0);
-        } else if let Output::Snapshot(Order::Release { to, outgoing, .. }) = output {
+        } else if let Output::Snapshot(SnapshotTask::Release { to, id: outgoing, .. }) = output {
             node.unacked_chunks.remove(&(*to, *outgoing));
         }
     }
     let is_late = |(_, ticks): &(_, &u64)| **ticks > 2 * election.0;
-    let late = node.unacked_chunks.iter().find(is_late).filter(|_| node.raft.is_leader());
+    let late = node.unacked_chunks.iter().find(is_late).filter(|_| node.raft.node().is_leader());
     expect_eq!(late, None, "{node} does not resend a chunk");
 }
 
 /// Checks that the log retained for lagging peers is within the retention limit or the snapshot
 /// size, whichever is larger.
 pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
-    let (view, log) = (node.raft.view(), node.raft.node().log());
-    let tail = Index(node.applied.index.0.saturating_sub(config.kept_tail));
+    let (view, log) = (View::of(node.raft.node()), node.raft.node().log());
+    let tail = Index(node.applied.index.0.saturating_sub(config.limits.trailing_entries));
     let dispensable = tail.min(node.stored).min(view.durable);
-    let batch_end = Index(view.base.index.0 + config.discard_batch);
+    let batch_end = Index(view.base.index.0 + config.limits.compaction_batch);
     let retained =
         if batch_end < dispensable { log.bytes_between(batch_end, dispensable) } else { 0 };
     assert!(
-        retained <= snapshot.max(config.retention as u64),
+        retained <= snapshot.max(config.limits.catch_up_bytes as u64),
         "{node} keeps {retained} bytes for others"
     );
 }

@@ -16,10 +16,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, Voters};
+use quorate_core::member::View;
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Bounds, Config, Envelope, Message, Output, Reader};
+use quorate_core::raft::{Config, Envelope, Message, Output, ReadId};
 use quorate_core::random::Random;
-use quorate_core::snap::{Chunk, OutgoingId};
+use quorate_core::snap::{Chunk, OutgoingId, SnapshotTask};
 use quorate_core::types::{NodeId, Ticks};
 
 use crate::faults::{PARTS, Part, Stalls, Wire, one_in};
@@ -37,7 +38,6 @@ const SETTLE_TICKS: u64 = 500;
 struct Cluster {
     random: Random,
     config: Config,
-    bounds: Bounds,
     /// The share of steps that are ticks.
     tick_percent: u64,
     snapshot_chunks: u64,
@@ -64,7 +64,7 @@ pub fn world(seed: u64) -> [u64; 3] {
     cluster.lose_store_while_idle();
     [
         cluster.checker.committed() as u64,
-        cluster.nodes[0].raft.current_term().0,
+        cluster.nodes[0].raft.node().current_term().0,
         cluster.installed as u64,
     ]
 }
@@ -73,25 +73,22 @@ impl Cluster {
     fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let mut pick = |all: &[u64]| all[random.below(all.len() as u64) as usize];
-        let config = Config {
-            id: NodeId(1),
-            boot: 0,
-            heartbeat: Ticks(2),
-            election: Ticks(6),
-            discard_batch: pick(&[1, 4]),
-            kept_tail: pick(&[0, 2, 1000]),
-            window: pick(&[1, 4, 1000]) as usize,
-            retention: pick(&[1, 1000]) as usize,
-            seed,
-        };
-        let bounds = Bounds {
-            applying: pick(&[2, 1000]),
-            unapplied: pick(&[0, 2, 1000]),
-            in_flight: pick(&[1, 3, 100]) as usize,
-            chunks: pick(&[1, 3]) as usize,
-            repeats: pick(&[2, 5]),
-            loaded: pick(&[0, 1000]),
-        };
+        let mut config = Config::new(NodeId(1), seed);
+        config.incarnation = 0;
+        config.heartbeat_interval = Ticks(2);
+        config.election_timeout = Ticks(6);
+        config.retire_removed_nodes = false;
+        config.strict = true;
+        config.limits.compaction_batch = pick(&[1, 4]);
+        config.limits.trailing_entries = pick(&[0, 2, 1000]);
+        config.limits.max_inflight_bytes = pick(&[1, 4, 1000]) as usize;
+        config.limits.catch_up_bytes = pick(&[1, 1000]) as usize;
+        config.limits.max_applying_entries = pick(&[2, 1000]);
+        config.limits.max_unapplied_bytes = pick(&[0, 2, 1000]);
+        config.limits.max_inflight_appends = pick(&[1, 3, 100]) as usize;
+        config.limits.max_inflight_chunks = pick(&[1, 3]) as usize;
+        config.limits.max_chunk_timeouts = pick(&[2, 5]);
+        config.limits.cached_entries = pick(&[0, 1000]);
         let (tick_percent, snapshot_chunks, count) =
             (pick(&[5, 10, 20]), pick(&[1, 1, 3]), pick(&[3, 3, 4, 5]));
         let checker = Checker::new(Configuration::of((1..=pick(&[3, count])).map(NodeId)));
@@ -99,7 +96,6 @@ impl Cluster {
         let mut cluster = Self {
             random,
             config,
-            bounds,
             tick_percent,
             snapshot_chunks,
             all,
@@ -117,8 +113,10 @@ impl Cluster {
     }
 
     fn start(&mut self, at: usize, disk: Disk) -> Node {
-        self.config.boot += 1;
-        let config = Config { id: self.all[at], seed: self.random.below(u64::MAX), ..self.config };
+        self.config.incarnation += 1;
+        let mut config = self.config;
+        config.id = self.all[at];
+        config.seed = self.random.below(u64::MAX);
         narrate!(
             "n{} starts: {} log={}..{} stored={}",
             config.id,
@@ -127,7 +125,7 @@ impl Cluster {
             disk.log.last(),
             disk.stored
         );
-        Node::start((config, self.bounds), &self.all, disk, &self.checker)
+        Node::start(config, &self.all, disk, &self.checker)
     }
 
     fn one_in(&mut self, count: u64) -> bool {
@@ -137,7 +135,7 @@ impl Cluster {
     /// Picks a random node, biased toward the leader.
     fn pick_node(&mut self) -> usize {
         let at = self.random.below(2 * self.nodes.len() as u64) as usize;
-        let leader = self.nodes.iter().position(|node| node.raft.is_leader());
+        let leader = self.nodes.iter().position(|node| node.raft.node().is_leader());
         leader.filter(|_| at > self.nodes.len()).unwrap_or(at % self.nodes.len())
     }
 
@@ -195,7 +193,7 @@ impl Cluster {
             _ => {
                 let (raft, target) =
                     (&mut self.nodes[at].raft, self.all[(at + limit) % self.all.len()]);
-                if raft.is_voter(target) {
+                if raft.node().membership().counts(target) {
                     narrate!("n{}: request a leadership transfer to n{target}", at + 1);
                     raft.transfer_leadership(target);
                 }
@@ -217,7 +215,7 @@ impl Cluster {
             _ if self.stalls.has(at, part) => {}
             Part::Clock => {
                 narrate!("n{} tick", at + 1);
-                tick_and_check(node, self.config.election);
+                tick_and_check(node, self.config.election_timeout);
             }
             Part::Log => node.sync(limit),
             Part::Store => node.apply(limit),
@@ -237,7 +235,7 @@ impl Cluster {
     fn receive(&mut self, envelope: Envelope) -> usize {
         let at = envelope.to.0 as usize - 1;
         narrate!("deliver {envelope}");
-        receive_and_check(&mut self.nodes[at], envelope, self.bounds.unapplied);
+        receive_and_check(&mut self.nodes[at], envelope, self.config.limits.max_unapplied_bytes);
         at
     }
 
@@ -245,13 +243,14 @@ impl Cluster {
     /// (§7).
     fn send_needless_snapshot(&mut self, at: usize) {
         let to = &self.nodes[at];
-        let others = self.nodes.iter().filter(|it| it.raft.id() != to.raft.id());
+        let others = self.nodes.iter().filter(|it| it.raft.node().id() != to.raft.node().id());
         let others = others.filter(|it| self.checker.has_seen_lead(&it.raft));
         for leader in others.filter(|it| it.applied.index.0 > 0 && to.disk.log.covers(it.applied)) {
             let (snapshot, bytes) = (leader.applied, Bytes::from_static(b"s"));
             let chunk = Chunk { snapshot, offset: 0, bytes, last: true, total: 1 };
-            let message = Message::Snapshot { outgoing: OutgoingId(0), chunk };
-            let (from, to, term) = (leader.raft.id(), to.raft.id(), leader.raft.current_term());
+            let message = Message::InstallSnapshot { id: OutgoingId(0), chunk };
+            let (from, to, term) =
+                (leader.raft.node().id(), to.raft.node().id(), leader.raft.node().current_term());
             self.wire.queue.push_back(Envelope { from, to, term, message });
         }
     }
@@ -261,18 +260,14 @@ impl Cluster {
         static HUGE: LazyLock<Bytes> = LazyLock::new(|| vec![0; 16 << 20].into());
         narrate!("n{}: propose a command", at + 1);
         if self.one_in(50) {
-            self.nodes[at].raft.propose(HUGE.clone());
+            _ = self.nodes[at].raft.propose(HUGE.clone());
         }
-        self.nodes[at].raft.propose(Bytes::from_static(b"c"));
+        _ = self.nodes[at].raft.propose(Bytes::from_static(b"c"));
     }
 
     fn read(&mut self, at: usize) {
         narrate!("n{}: request a read index", at + 1);
-        let (raft, round) = (&mut self.nodes[at].raft, self.checker.read());
-        match raft.leader_id().filter(|leader| *leader != raft.id()) {
-            Some(leader) => raft.send_custom(leader, Message::AskReadIndex { boot: 0, round }),
-            None => raft.read_index(Reader::Own { round }),
-        }
+        self.nodes[at].raft.read_index(ReadId { session: 0, sequence: self.checker.read() });
     }
 
     /// Lets a leader enter or leave a joint configuration, following the rules of
@@ -281,7 +276,7 @@ impl Cluster {
         let mut voters = self.all.clone();
         voters.retain(|_| !self.one_in(4));
         let raft = &mut self.nodes[at].raft;
-        let current = raft.membership().clone();
+        let current = raft.node().membership().clone();
         let next = match current.is_joint() {
             true => Configuration::of(current.voters),
             false => {
@@ -289,16 +284,16 @@ impl Cluster {
             }
         };
         let is_valid = next.voters.len() >= 3 && next.voters != next.outgoing;
-        if is_valid && next.counts(raft.id()) && raft.can_change_membership() {
+        if is_valid && next.counts(raft.node().id()) && raft.node().can_change_membership() {
             narrate!("n{}: propose the configuration {next}", at + 1);
             let action = Some(Action::Voters(Voters::from(&next)));
-            raft.propose(Command { action, ..Command::default() }.encode_to_vec().into());
+            _ = raft.propose(Command { action, ..Command::default() }.encode_to_vec().into());
         }
     }
 
     fn flush(&mut self, at: usize) {
-        let (node, checker, mut out) = (&mut self.nodes[at], &mut self.checker, Vec::new());
-        node.raft.flush(&mut out);
+        let (node, checker) = (&mut self.nodes[at], &mut self.checker);
+        let out = node.raft.flush();
         narrate_state!(at, "  {node}");
         for output in &out {
             if let Output::Persist(write) = output {
@@ -307,7 +302,7 @@ impl Cluster {
         }
         checker.observe(node);
         check_retention(node, &self.config, self.snapshot_chunks);
-        check_retransmissions(node, &out, self.config.election);
+        check_retransmissions(node, &out, self.config.election_timeout);
         for output in out {
             match output {
                 Output::Persist(write) => {
@@ -319,8 +314,8 @@ impl Cluster {
                     checker.sent(node, &envelope);
                     self.wire.queue.push_back(envelope);
                 }
-                Output::Apply(group) => {
-                    for id in group.entries.iter().map(|entry| entry.id()) {
+                Output::Apply(entries) => {
+                    for id in entries.iter().map(|entry| entry.id()) {
                         checker.check_committed(id);
                         expect_eq!(
                             id.index,
@@ -332,7 +327,7 @@ impl Cluster {
                         node.work.push_back(Work::Apply(id));
                     }
                 }
-                Output::Install(snapshot) => {
+                Output::Snapshot(SnapshotTask::Install(snapshot)) => {
                     checker.check_committed(snapshot);
                     expect_eq!(
                         node.disk.log.base,
@@ -346,17 +341,16 @@ impl Cluster {
                 Output::Snapshot(task) => node.snapshot_tasks.push_back(task),
             }
         }
-        node.raft
-            .confirmed_reads()
-            .into_iter()
-            .for_each(|(reader, at)| checker.confirmed(reader, at));
+        for (id, index) in node.raft.confirmed_reads() {
+            checker.check_read(id.sequence, index);
+        }
     }
 
     /// Checks that a follower recovers a lost store in an idle cluster, even if its log starts
     /// where the leader's ends.
     fn lose_store_while_idle(&mut self) {
         let has_no_entries =
-            |node: &Node| !node.raft.is_leader() && node.disk.log.entries.is_empty();
+            |node: &Node| !node.raft.node().is_leader() && node.disk.log.entries.is_empty();
         let Some(at) = self.nodes.iter().position(has_no_entries) else { return };
         let mut disk = self.nodes[at].disk.clone();
         disk.lose_store();
@@ -383,11 +377,13 @@ impl Cluster {
                 wire.filter(|it| Some(it.to) != down).for_each(|it| _ = self.receive(it));
             }
             let nodes = || up.iter().map(|at| &self.nodes[*at]);
-            let leader = nodes().find(|node| node.raft.is_leader()).map(|it| it.raft.view());
+            let leader = nodes()
+                .find(|node| node.raft.node().is_leader())
+                .map(|it| View::of(it.raft.node()));
             let is_settled = |node: &Node| {
                 leader.is_some_and(|it| {
-                    it.term == node.raft.current_term() && it.last == node.disk.stored
-                }) && node.raft.in_flight().all(|(_, count)| count == 0)
+                    it.term == node.raft.node().current_term() && it.last == node.disk.stored
+                }) && node.is_idle()
             };
             if nodes().all(is_settled) {
                 return;

@@ -12,14 +12,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use bytes::Bytes;
+use quorate_core::member::View;
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Bounds, Config, Raft, Start, View};
-use quorate_core::snap::{Chunk, ChunkResult, Order, OutgoingId, ReceivedChunk};
+use quorate_core::raft::{Config, InitialState, Raft};
+use quorate_core::snap::{Chunk, ChunkOutcome, OutgoingId, SnapshotTask};
 use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
 use quorate_core::wal::Write;
 
 use crate::raft::checker::Checker;
-use crate::wal::model::{Model, entry, receipt};
+use crate::wal::model::{Model, entry};
 
 /// The state that survives a restart.
 #[derive(Clone, Debug)]
@@ -30,7 +31,7 @@ pub struct Disk {
     /// Completely received snapshots.
     snapshots: Vec<LogId>,
     /// The last entry before a loss of entries, until the log is at least as up to date again.
-    pub promised: Option<LogId>,
+    pub lost_through: Option<LogId>,
     /// Whether the store was lost and has not been replaced yet.
     pub lacks_store: bool,
     /// The log before the most recent write that overwrote entries.
@@ -51,7 +52,7 @@ pub struct Node {
     pub written: Model,
     pub writes: VecDeque<Write>,
     pub work: VecDeque<Work>,
-    pub snapshot_tasks: VecDeque<Order>,
+    pub snapshot_tasks: VecDeque<SnapshotTask>,
     /// The last entry queued for the store, and the last one applied.
     pub queued: LogId,
     pub applied: LogId,
@@ -75,7 +76,7 @@ impl Disk {
             log: Model { entries: vec![entry(1, 1, b"")], ..Model::bootstrapped() },
             stored: LogId::default(),
             snapshots: Vec::new(),
-            promised: None,
+            lost_through: None,
             lacks_store: false,
             replaced: None,
         }
@@ -100,7 +101,7 @@ impl Disk {
     fn repair(&mut self, last: LogId) {
         narrate!("  WAL corruption: the last entry was {last}, and is now {}", self.log.last());
         if self.log.last() != last {
-            self.promised = self.promised.or(Some(last));
+            self.lost_through = self.lost_through.or(Some(last));
             self.log.hard = HardState { term: self.log.hard.term.next(), vote: None };
         }
     }
@@ -114,7 +115,7 @@ impl Disk {
     }
 
     pub fn is_intact(&self) -> bool {
-        self.promised.is_none() && !self.lacks_store
+        self.lost_through.is_none() && !self.lacks_store
     }
 
     pub fn lose_store(&mut self) {
@@ -124,12 +125,7 @@ impl Disk {
 }
 
 impl Node {
-    pub fn start(
-        (config, bounds): (Config, Bounds),
-        all: &[NodeId],
-        mut disk: Disk,
-        checker: &Checker,
-    ) -> Self {
+    pub fn start(config: Config, all: &[NodeId], mut disk: Disk, checker: &Checker) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index && disk.snapshots.contains(&base) {
             disk.stored = base;
@@ -139,21 +135,16 @@ impl Node {
         assert!(disk.lacks_store || !is_lost, "a store at {} and a log behind {base}", disk.stored);
         disk.lacks_store = is_lost;
         let others = all.iter().copied().filter(|node| *node != config.id);
-        let start = Start {
-            hard,
-            base,
-            entries,
-            applied: disk.stored,
-            configuration: if is_lost {
-                Configuration::default()
-            } else {
-                checker.voters(disk.stored)
-            },
-            promised: disk.promised,
-            lost_store: is_lost.then(|| others.collect()),
-        };
-        let mut raft = Raft::new(config, start);
-        raft.set_bounds(bounds);
+        let membership =
+            if is_lost { Configuration::default() } else { checker.voters(disk.stored) };
+        let mut state = InitialState::new(membership);
+        state.hard_state = hard;
+        state.base = base;
+        state.entries = entries;
+        state.applied = disk.stored;
+        state.lost_through = disk.lost_through;
+        state.recover_from = is_lost.then(|| others.collect());
+        let mut raft = Raft::new(config, state).expect("the disk is consistent");
         raft.set_members(all.iter().copied().collect());
         Self {
             raft,
@@ -172,11 +163,18 @@ impl Node {
         }
     }
 
+    /// Whether Raft has no unfinished work.
+    pub fn is_idle(&self) -> bool {
+        self.raft.pending() == quorate_raft::Pending::default()
+            && self.raft.node().pending_reads() == 0
+            && !self.raft.node().is_transferring()
+    }
+
     /// Persists the oldest writes, with a single receipt.
     pub fn sync(&mut self, limit: usize) {
         let mut last = None;
         for write in self.writes.drain(..limit.min(self.writes.len())) {
-            narrate!("n{} persists {write}", self.raft.id());
+            narrate!("n{} persists {write}", self.raft.node().id());
             if write.entries.first().is_some_and(|it| it.index <= self.disk.log.last().index) {
                 self.disk.replaced = Some(self.disk.log.clone());
             }
@@ -185,14 +183,14 @@ impl Node {
         }
         let Some(number) = last else { return };
         let last = self.disk.log.last();
-        self.disk.promised.take_if(|promised| last.is_as_recent_as(*promised));
-        self.raft.persisted(&receipt(number));
+        self.disk.lost_through.take_if(|lost_through| last.is_as_recent_as(*lost_through));
+        self.raft.persisted(number);
     }
 
     pub fn apply(&mut self, limit: usize) {
         for work in self.work.drain(..limit.min(self.work.len())) {
             let (Work::Apply(id) | Work::Install(id)) = work;
-            narrate!("n{} applies up to {id}", self.raft.id());
+            narrate!("n{} applies up to {id}", self.raft.node().id());
             if matches!(work, Work::Install(_)) {
                 (self.disk.stored, self.pending_install) = (LogId::default(), Some(id));
                 self.captures.values_mut().for_each(|state| *state = None);
@@ -205,7 +203,7 @@ impl Node {
     /// Syncs the backend.
     pub fn store(&mut self) {
         if self.stored != self.applied.index {
-            narrate!("n{} persists its store at {}", self.raft.id(), self.applied);
+            narrate!("n{} persists its store at {}", self.raft.node().id(), self.applied);
         }
         if let Some(snapshot) = self.pending_install.take() {
             (self.disk.stored, self.disk.lacks_store) = (snapshot, false);
@@ -220,26 +218,31 @@ impl Node {
     /// Runs the next snapshot task. Each snapshot has `chunks` chunks.
     pub fn run_snapshot_task(&mut self, chunks: u64, checker: &Checker) {
         if let Some(task) = self.snapshot_tasks.front() {
-            narrate!("n{} snapshot: {task}", self.raft.id());
+            narrate!("n{} snapshot: {task}", self.raft.node().id());
         }
         match self.snapshot_tasks.pop_front() {
-            Some(Order::Capture { outgoing, offset, .. }) => {
+            Some(SnapshotTask::Read { id: outgoing, offset, .. }) => {
                 let state = self.captures.entry(outgoing).or_insert(Some(self.applied));
                 let Some(snapshot) = *state else { return };
                 let (bytes, last) = (Bytes::from_static(b"s"), offset + 1 == chunks);
                 self.raft
                     .chunk_read(outgoing, Chunk { snapshot, offset, bytes, last, total: chunks });
             }
-            Some(Order::Release { outgoing, .. }) => _ = self.captures.remove(&outgoing),
-            Some(Order::Keep(ReceivedChunk { incoming, chunk, .. })) if chunk.last => {
+            Some(SnapshotTask::Release { id: outgoing, .. }) => _ = self.captures.remove(&outgoing),
+            Some(SnapshotTask::Write { id: incoming, chunk, .. }) if chunk.last => {
                 self.disk.snapshots.push(chunk.snapshot);
-                self.raft
-                    .chunk_written(incoming, ChunkResult::Whole(checker.voters(chunk.snapshot)));
+                self.raft.chunk_written(
+                    incoming,
+                    ChunkOutcome::Complete(checker.voters(chunk.snapshot)),
+                );
             }
-            Some(Order::Keep(ReceivedChunk { incoming, chunk, .. })) => {
-                self.raft.chunk_written(incoming, ChunkResult::Part(chunk.end()));
+            Some(SnapshotTask::Write { id: incoming, chunk, .. }) => {
+                self.raft.chunk_written(incoming, ChunkOutcome::Partial(chunk.end()));
             }
-            Some(Order::Forget(snapshot)) => self.disk.snapshots.retain(|kept| *kept != snapshot),
+            Some(SnapshotTask::Delete(snapshot)) => {
+                self.disk.snapshots.retain(|kept| *kept != snapshot)
+            }
+            Some(SnapshotTask::Install(_)) => unreachable!("the store installs a snapshot"),
             None => {}
         }
     }
@@ -247,10 +250,12 @@ impl Node {
 
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (id, voters) = (self.raft.id(), self.raft.membership());
-        let View { role, term, commit, base, last, .. } = self.raft.view();
+        let (id, voters) = (self.raft.node().id(), self.raft.node().membership());
+        let View { role, term, commit, base, last, .. } = View::of(self.raft.node());
         write!(f, "n{id} {role} term={term} log={base}..{last} commit={commit} {voters}")?;
-        self.disk.promised.map_or(Ok(()), |promised| write!(f, " promised={promised}"))?;
+        self.disk
+            .lost_through
+            .map_or(Ok(()), |lost_through| write!(f, " promised={lost_through}"))?;
         if self.disk.lacks_store { f.write_str(" without a store") } else { Ok(()) }
     }
 }

@@ -43,8 +43,8 @@ impl Contact {
         let known = self.terms.entry(*from).or_default();
         *known = (*known).max(*term);
         self.fresh
-            .extend(matches!(message, Message::HeartbeatEcho { .. }).then_some((*from, *term)));
-        if let Message::HeartbeatEcho { round } = message
+            .extend(matches!(message, Message::HeartbeatResponse { .. }).then_some((*from, *term)));
+        if let Message::HeartbeatResponse { read_round: round } = message
             && let Some(sent) = self.rounds.get(&(*term, *round))
         {
             let known = self.confirmed.entry((*from, *term)).or_default();
@@ -53,7 +53,7 @@ impl Contact {
     }
 
     pub fn sent(&mut self, envelope: &Envelope, now: Ticks) {
-        if let Message::Heartbeat { round, .. } = envelope.message {
+        if let Message::Heartbeat { read_round: round, .. } = envelope.message {
             self.rounds.entry((envelope.term, round)).or_insert(now);
         }
     }

@@ -6,7 +6,7 @@
 //! Few enough are lost that the retries fit within the request timeout. The calls continue for
 //! longer than that timeout, to detect later calls postponing the retry of an earlier one.
 
-use quorate_core::raft::Message;
+use quorate_core::raft::{Custom, Message};
 use quorate_core::types::Ticks;
 
 use crate::faults::{Part, Stalls, one_in};
@@ -20,12 +20,12 @@ const TIME_STEPS: (u64, Ticks) = (30, Ticks(20));
 pub fn is_request_message(message: &Message) -> bool {
     matches!(
         message,
-        Message::Forward { .. }
-            | Message::Returned { .. }
-            | Message::AskReadIndex { .. }
+        Message::Custom(Custom::Forward { .. })
+            | Message::Custom(Custom::Returned { .. })
             | Message::ReadIndex { .. }
-            | Message::AskLeases { .. }
-            | Message::TellLeases { .. }
+            | Message::ReadIndexResponse { .. }
+            | Message::Custom(Custom::LeaseRequests { .. })
+            | Message::Custom(Custom::LeaseResponses { .. })
     )
 }
 

@@ -19,7 +19,7 @@ mod operator;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::Config;
-use quorate_core::raft::{Bounds, Envelope};
+use quorate_core::raft::Envelope;
 use quorate_core::random::Random;
 use quorate_core::request::{self, Request, RequestLimits};
 use quorate_core::types::{LeaseId, NodeId, RequestId, Seconds, Ticks};
@@ -69,7 +69,6 @@ const KINDS: [(Kind, u64); 8] = [
 struct Cluster {
     random: Random,
     config: Config,
-    bounds: Bounds,
     nodes: Vec<Node>,
     wire: Wire,
     stalls: Stalls,
@@ -128,21 +127,16 @@ impl Cluster {
     fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let mut pick = |all: &[u64]| all[random.below(all.len() as u64) as usize];
-        let config = Config {
-            id: NodeId(1),
-            cluster: IDENTITY.cluster,
-            boot: 0,
-            heartbeat: Ticks(2),
-            election: Ticks(pick(&[8, 20])),
-            discard_batch: 1,
-            lease_checkpoint: Ticks(pick(&[20, 1000])),
-            kept_tail: pick(&[0, 1000]),
-            window: 1000,
-            retention: 1000,
-            forwards: pick(&[3, 1000, 1000]) as usize,
-            seed,
-        };
-        let bounds = Bounds { unapplied: pick(&[0, 1 << 20, 1 << 20]), ..Bounds::REAL };
+        let mut config = Config::new(IDENTITY.cluster, NodeId(1), 0, seed);
+        config.raft.heartbeat_interval = Ticks(2);
+        config.raft.election_timeout = Ticks(pick(&[8, 20]));
+        config.lease_checkpoint_interval = Ticks(pick(&[20, 1000]));
+        config.raft.limits.compaction_batch = 1;
+        config.raft.limits.trailing_entries = pick(&[0, 1000]);
+        config.raft.limits.max_inflight_bytes = 1000;
+        config.raft.limits.catch_up_bytes = 1000;
+        config.forward_dedup_window = pick(&[3, 1000, 1000]) as usize;
+        config.raft.limits.max_unapplied_bytes = pick(&[0, 1 << 20, 1 << 20]);
         let (initial_members, spare) =
             [(3, 0), (3, 0), (3, 2), (1, 2)][pick(&[0, 1, 2, 3]) as usize];
         let has_outages = !one_in(&mut random, 4);
@@ -156,7 +150,6 @@ impl Cluster {
         let mut cluster = Self {
             random,
             config,
-            bounds,
             nodes,
             wire,
             stalls,
@@ -190,10 +183,12 @@ impl Cluster {
 
     /// Starts a process. Boot numbers are random, not increasing.
     fn start(&mut self, at: usize, disk: Disk) -> Node {
-        let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
-        let config = Config { id: id_of(at), boot, seed, ..self.config };
-        narrate!("n{} starts from its disk", config.id);
-        Node::start((config, self.bounds), disk, &mut self.checker)
+        let mut config = self.config;
+        config.raft.id = id_of(at);
+        config.raft.incarnation = 1 + self.random.below(1 << 40);
+        config.raft.seed = self.random.below(u64::MAX);
+        narrate!("n{} starts from its disk", config.raft.id);
+        Node::start(config, disk, &mut self.checker)
     }
 
     fn below(&mut self, count: usize) -> usize {

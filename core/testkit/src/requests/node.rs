@@ -13,10 +13,10 @@ use std::fmt;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::api::wire::Command;
-use quorate_core::member::{Config, Input, Member, Output};
-use quorate_core::raft::{self, Bounds, Entry, Envelope, Message, RoleKind, Start, View};
+use quorate_core::member::{Config, Input, Member, Output, View};
+use quorate_core::raft::{self, Custom, Entry, Envelope, InitialState, Message, RoleKind};
 use quorate_core::request::{Request, RequestOutcome, requester_of};
-use quorate_core::snap::{Chunk, ChunkResult, Order, ReceivedChunk};
+use quorate_core::snap::{Chunk, ChunkOutcome, SnapshotTask};
 use quorate_core::store::Store;
 use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::Write;
@@ -58,7 +58,7 @@ pub struct Node {
     store: Store,
     writes: VecDeque<Write>,
     work: VecDeque<Work>,
-    snapshot_tasks: Vec<Order>,
+    snapshot_tasks: Vec<SnapshotTask>,
     /// The snapshot that will replace the backend.
     pending_install: Option<LogId>,
 }
@@ -80,23 +80,22 @@ impl Disk {
 
 impl Node {
     /// Starts the member, and submits the request that completes when it has caught up.
-    pub fn start(
-        (config, bounds): (Config, Bounds),
-        mut disk: Disk,
-        checker: &mut Checker,
-    ) -> Self {
+    pub fn start(config: Config, mut disk: Disk, checker: &mut Checker) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index {
             disk.stored = base;
         }
         let (applied, store) = (disk.stored, checker.store_at(disk.stored));
-        let configuration = store.configuration().clone();
-        let (promised, lost_store) = (None, None);
-        let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
-        let mut member = Member::new(config, start).with_bounds(bounds);
+        let mut state = InitialState::new(store.configuration().clone());
+        state.hard_state = hard;
+        state.base = base;
+        state.entries = entries;
+        state.applied = applied;
+        let mut member = Member::new(config, state).expect("the disk is consistent");
         member.handle(Input::Applied { id: applied, facts: store.facts() });
-        checker.restarted(config.id);
-        let last_request = RequestId { member: config.id, boot: config.boot, n: 0 };
+        checker.restarted(config.raft.id);
+        let last_request =
+            RequestId { member: config.raft.id, boot: config.raft.incarnation, n: 0 };
         let (has_exited, contact, writes, work, snapshot_tasks, pending_install) =
             Default::default();
         let mut node = Self {
@@ -106,8 +105,8 @@ impl Node {
             last_request,
             last_tick: checker.now,
             led: None,
-            election: config.election,
-            lease_checkpoint: config.lease_checkpoint,
+            election: config.raft.election_timeout,
+            lease_checkpoint: config.lease_checkpoint_interval,
             contact,
             store,
             writes,
@@ -210,7 +209,8 @@ impl Node {
         match output {
             raft::Output::Persist(write) => {
                 if let Some(leader) = self.leads() {
-                    for entry in write.entries.iter().filter(|it| it.term == write.hard.term) {
+                    for entry in write.entries.iter().filter(|it| it.term == write.hard_state.term)
+                    {
                         let writer = (leader, self.store.members());
                         self.contact.check(entry, writer, self.lease_checkpoint, checker);
                     }
@@ -222,11 +222,13 @@ impl Node {
                 wire.queue.extend(self.returned_to_former_process(&envelope));
                 wire.queue.push_back(envelope);
             }
-            raft::Output::Apply(group) => {
-                group.entries.iter().for_each(|entry| checker.committed(entry));
-                self.work.extend(group.entries.into_iter().map(Work::Apply));
+            raft::Output::Apply(entries) => {
+                entries.iter().for_each(|entry| checker.committed(entry));
+                self.work.extend(entries.into_iter().map(Work::Apply));
             }
-            raft::Output::Install(snapshot) => self.work.push_back(Work::Install(snapshot)),
+            raft::Output::Snapshot(SnapshotTask::Install(snapshot)) => {
+                self.work.push_back(Work::Install(snapshot))
+            }
             raft::Output::Snapshot(task) => self.snapshot_tasks.push(task),
         }
     }
@@ -234,7 +236,9 @@ impl Node {
     /// Checks that a forwarded command belongs to the current boot. Sometimes fabricates a returned
     /// forward from another boot, with the same request number.
     fn returned_to_former_process(&self, envelope: &Envelope) -> Option<Envelope> {
-        let Envelope { from, to, term, message: Message::Forward { command } } = envelope else {
+        let Envelope { from, to, term, message: Message::Custom(Custom::Forward { command }) } =
+            envelope
+        else {
             return None;
         };
         let id = requester_of(command).unwrap();
@@ -247,7 +251,7 @@ impl Node {
             from: *to,
             to: *from,
             term: *term,
-            message: Message::Returned { term: *term, command },
+            message: Message::Custom(Custom::Returned { term: *term, command }),
         })
     }
 
@@ -301,18 +305,19 @@ impl Node {
     pub fn run_snapshot_tasks(&mut self, checker: &Checker) {
         for task in self.snapshot_tasks.drain(..) {
             let input = match task {
-                Order::Capture { outgoing, offset, .. } => {
+                SnapshotTask::Read { id: outgoing, offset, .. } => {
                     let (snapshot, bytes) = (self.store.applied(), Bytes::from_static(b"s"));
                     let chunk = Chunk { snapshot, offset, bytes, last: true, total: 1 };
-                    Input::Captured { outgoing, chunk }
+                    Input::ChunkRead { id: outgoing, chunk }
                 }
-                Order::Keep(ReceivedChunk { incoming, chunk, .. }) => {
-                    let kept = ChunkResult::Whole(
+                SnapshotTask::Write { id: incoming, chunk, .. } => {
+                    let kept = ChunkOutcome::Complete(
                         checker.store_at(chunk.snapshot).configuration().clone(),
                     );
-                    Input::Kept { incoming, kept }
+                    Input::ChunkWritten { id: incoming, outcome: kept }
                 }
-                Order::Release { .. } | Order::Forget(_) => continue,
+                SnapshotTask::Release { .. } | SnapshotTask::Delete(_) => continue,
+                SnapshotTask::Install(_) => unreachable!("the store installs a snapshot"),
             };
             self.member.handle(input);
         }

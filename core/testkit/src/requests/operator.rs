@@ -43,7 +43,7 @@ impl Cluster {
 
     pub(super) fn report_releases(&mut self, at: usize) {
         for other in (0..self.nodes.len()).map(id_of) {
-            self.nodes[at].member.handle(Input::Runs(other, Some(self.release)));
+            self.nodes[at].member.handle(Input::PeerRelease(other, Some(self.release)));
         }
     }
 
@@ -72,7 +72,7 @@ impl Cluster {
         while self.process_queues() {
             self.wire.queue.retain(|envelope| envelope.to != id_of(follower));
         }
-        for _ in 0..2 * self.config.election.0 {
+        for _ in 0..2 * self.config.raft.election_timeout.0 {
             self.checker.now.0 += 1;
             while self.process_queues() {}
         }

@@ -87,7 +87,7 @@ impl Outcome {
             Ok(Found::Log(wal)) => {
                 self.base = wal.base.index.0 as usize;
                 self.last = self.base + wal.entries.len();
-                (self.is_torn, self.has_lost_entries) = (wal.torn > 0, wal.promised.is_some());
+                (self.is_torn, self.has_lost_entries) = (wal.torn > 0, wal.lost_through.is_some());
                 // Releases without an identity file left only the WAL as evidence.
                 let initial_term = self.last.min(1) as u64;
                 self.has_joined |= wal.hard.vote.is_some() || wal.hard.term.0 > initial_term;

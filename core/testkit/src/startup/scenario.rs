@@ -162,7 +162,10 @@ impl Scenario {
         let (mut ops, mut hard, mut number) = (log.repairs, log.hard, 0);
         let mut write = |hard, entries| {
             number += 1;
-            _ = log.wal.plan(&[Write { number, hard, entries, discard: None }], &mut ops);
+            _ = log.wal.plan(
+                &[Write { number, hard_state: hard, entries, compact_through: None }],
+                &mut ops,
+            );
         };
         for entry in &history.entries[self.base..self.last] {
             hard.term.0 = entry.term.0 + u64::from(self.wal == WalState::Forked);

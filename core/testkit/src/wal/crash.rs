@@ -203,7 +203,7 @@ impl Run {
         if write.entries.first().is_some_and(|first| first.index <= model.last().index) {
             self.count("truncations");
         }
-        if let Some(mark) = write.discard.filter(|mark| mark.index > model.base.index) {
+        if let Some(mark) = write.compact_through.filter(|mark| mark.index > model.base.index) {
             let held = model.entries.iter().any(|entry| entry.id() == mark);
             self.count(if held { "discards" } else { "restarts behind a snapshot" });
         }

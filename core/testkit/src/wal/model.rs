@@ -56,7 +56,7 @@ pub fn hard(term: u64, vote: Option<u64>) -> HardState {
 }
 
 pub fn write(number: u64, hard: HardState, entries: Vec<Entry>) -> Write {
-    Write { number, hard, entries, discard: None }
+    Write { number, hard_state: hard, entries, compact_through: None }
 }
 
 pub fn creation() -> Vec<FileOp> {
@@ -156,8 +156,8 @@ impl Model {
     }
 
     pub fn apply(&mut self, write: &Write) {
-        self.hard = write.hard;
-        if let Some(mark) = write.discard.filter(|mark| mark.index > self.base.index) {
+        self.hard = write.hard_state;
+        if let Some(mark) = write.compact_through.filter(|mark| mark.index > self.base.index) {
             let held = self.entries.iter().any(|entry| entry.id() == mark);
             self.entries.retain(|entry| held && entry.index > mark.index);
             self.base = mark;
@@ -173,9 +173,14 @@ impl Model {
         let hard = self.random_hard_state(random);
         let discard = self.random_discard(hard, random);
         let mut after = self.clone();
-        after.apply(&Write { number, hard, entries: Vec::new(), discard });
+        after.apply(&Write {
+            number,
+            hard_state: hard,
+            entries: Vec::new(),
+            compact_through: discard,
+        });
         let entries = after.random_entries(sizes, random);
-        Write { number, hard, entries, discard }
+        Write { number, hard_state: hard, entries, compact_through: discard }
     }
 
     fn random_hard_state(&self, random: &mut Random) -> HardState {

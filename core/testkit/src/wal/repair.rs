@@ -178,10 +178,10 @@ pub fn world(seed: u64) -> Option<&'static str> {
         log.base.index >= stored.index.min(model.base.index),
         "seed {seed}: the repaired WAL begins too early"
     );
-    let outcome = if let Some(promised) = log.promised {
-        expect_eq!(promised, model.last(), "seed {seed}: the last acknowledged entry");
+    let outcome = if let Some(lost_through) = log.lost_through {
+        expect_eq!(lost_through, model.last(), "seed {seed}: the last acknowledged entry");
         assert!(
-            !last.is_as_recent_as(promised),
+            !last.is_as_recent_as(lost_through),
             "seed {seed}: the WAL records a loss, but has all acknowledged entries"
         );
         assert!(log.hard.term > model.hard.term, "seed {seed}: the old leader would count it");
@@ -232,7 +232,7 @@ fn corrupt_again(history: &History, mut disk: Disk, stored: LogId, random: &mut 
 /// Asserts that the acknowledged entries are either in the log or recorded as lost.
 fn assert_no_silent_loss(history: &History, log: &Recovered) {
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
-    let known = log.promised.unwrap_or(last);
+    let known = log.lost_through.unwrap_or(last);
     assert!(known.is_as_recent_as(history.model().last()), "{known} is all that it knows of");
 }
 
@@ -259,12 +259,16 @@ fn corrupt_temporarily(history: &History, mut disk: Disk, stored: LogId, random:
 /// Writes new terms until the first segment is full, and is removed if it has no entries. The
 /// record of lost entries must survive.
 fn vote_often(history: &History, disk: &mut Disk, mut log: Recovered, seed: u64) -> Recovered {
-    let (promised, term) = (log.promised, log.hard.term.0);
+    let (lost_through, term) = (log.lost_through, log.hard.term.0);
     for number in 1..=history.layout.segment_size / SECTOR as u64 {
         run(disk, &mut log.wal, &[write(number, hard(term + number, None), vec![])]);
     }
     let log = reopen(disk, history.layout);
-    expect_eq!(log.promised, promised, "seed {seed}: the last acknowledged entry after a restart");
+    expect_eq!(
+        log.lost_through,
+        lost_through,
+        "seed {seed}: the last acknowledged entry after a restart"
+    );
     log
 }
 
@@ -276,7 +280,7 @@ fn catch_up(history: &History, disk: &mut Disk, mut log: Recovered, seed: u64) {
     run(disk, &mut log.wal, &[write(1, HardState { term, vote: None }, vec![next.clone()])]);
     let log = reopen(disk, history.layout);
     expect_eq!(
-        (log.promised, log.entries.last()),
+        (log.lost_through, log.entries.last()),
         (None, Some(&next)),
         "seed {seed}: the recorded loss and the last entry after catching up"
     );

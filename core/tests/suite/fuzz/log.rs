@@ -90,6 +90,6 @@ fn check_repair(disk: &mut Disk, error: &Damage) {
     if let Ok(planned) = plan_repair(disk, LogId::default(), error) {
         disk.run_all(&planned.plan);
         let repaired = reopen(disk, LAYOUT);
-        assert_eq!((repaired.identity, repaired.promised), (planned.identity, planned.lost));
+        assert_eq!((repaired.identity, repaired.lost_through), (planned.identity, planned.lost));
     }
 }

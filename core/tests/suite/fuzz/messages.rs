@@ -11,7 +11,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::envelope::Message as Wire;
 use quorate_core::api::wire::{self, Command};
 use quorate_core::member::{Input, Output};
-use quorate_core::raft::{self, Envelope, Message, RoleKind};
+use quorate_core::raft::{self, Custom, Envelope, Message, RoleKind};
 use quorate_core::random::Random;
 use quorate_core::request::{changes_members, publishes, requester_of};
 use quorate_core::types::{NodeId, Ticks};
@@ -23,7 +23,7 @@ use quorate_testkit::store::harness::{configuration, publish};
 /// Returns the seed messages.
 fn messages() -> Vec<Vec<u8>> {
     let entry = |index| wire::LogEntry { index, term: 2, command: Bytes::from("command") };
-    let chunk = wire::Snapshot {
+    let chunk = wire::Chunk {
         outgoing: 1,
         last_index: 9,
         last_term: 2,
@@ -33,37 +33,37 @@ fn messages() -> Vec<Vec<u8>> {
         total: 8,
         ..Default::default()
     };
-    let question = wire::LeaseQuestion { n: 1, lease: 7, renew: true };
+    let question = wire::LeaseRequest { n: 1, lease: 7, renew: true };
     let life = Some(wire::LeaseLife { granted: 60, left: 30 });
     let all = [
-        Wire::RequestPreVote(wire::Candidacy { last_index: 3, last_term: 2 }),
-        Wire::PreVote(wire::Ballot { granted: true, term: 2 }),
+        Wire::PreVote(wire::Candidacy { last_index: 3, last_term: 2 }),
+        Wire::PreVoteResponse(wire::Ballot { granted: true, term: 2 }),
         Wire::RequestVote(wire::Candidacy { last_index: 3, last_term: 2 }),
-        Wire::Vote(wire::Ballot { granted: true, term: 0 }),
-        Wire::Append(wire::Append {
+        Wire::RequestVoteResponse(wire::Ballot { granted: true, term: 0 }),
+        Wire::AppendEntries(wire::AppendEntries {
             prev_index: 3,
             prev_term: 2,
             entries: vec![entry(4), entry(5)],
             commit: 3,
-            quiet: false,
+            commit_only: false,
         }),
         Wire::AppendAccepted(wire::AppendAccepted { matched: 5 }),
         Wire::AppendRejected(wire::AppendRejected { prev_index: 5, hint_index: 3, hint_term: 1 }),
         Wire::Heartbeat(wire::Heartbeat { commit: 3, round: 4, settled: 2 }),
-        Wire::HeartbeatEcho(wire::HeartbeatEcho { round: 4 }),
+        Wire::HeartbeatResponse(wire::HeartbeatResponse { round: 4 }),
         Wire::Forward(wire::Forward { command: Bytes::from("command") }),
         Wire::Returned(wire::Returned { term: 2, command: Bytes::from("command") }),
-        Wire::AskReadIndex(wire::AskReadIndex { boot: 1, round: 4 }),
-        Wire::ReadIndex(wire::ReadIndex { boot: 1, round: 4, index: 3 }),
-        Wire::AskLeases(wire::AskLeases { boot: 1, questions: vec![question] }),
-        Wire::TellLeases(wire::TellLeases {
+        Wire::ReadIndex(wire::ReadIndex { boot: 1, round: 4 }),
+        Wire::ReadIndexResponse(wire::ReadIndexResponse { boot: 1, round: 4, index: 3 }),
+        Wire::LeaseRequests(wire::LeaseRequests { boot: 1, requests: vec![question] }),
+        Wire::LeaseResponses(wire::LeaseResponses {
             boot: 1,
             index: 3,
-            answers: vec![wire::LeaseAnswer { n: 1, life }],
+            responses: vec![wire::LeaseResponse { n: 1, life }],
         }),
-        Wire::Snapshot(chunk.clone()),
-        Wire::State(chunk),
-        Wire::AskState(wire::AskState { from: 3 }),
+        Wire::InstallSnapshot(chunk.clone()),
+        Wire::RecoveryChunk(chunk),
+        Wire::RecoveryRequest(wire::RecoveryRequest { from: 3 }),
         Wire::TimeoutNow(wire::TimeoutNow {}),
     ];
     let envelope = |message| wire::Envelope { from: 1, to: 2, term: 3, message: Some(message) };
@@ -73,7 +73,8 @@ fn messages() -> Vec<Vec<u8>> {
 /// Fixes the checksum if the input is a snapshot chunk.
 fn with_valid_checksum(input: &[u8]) -> Option<Vec<u8>> {
     let mut envelope = wire::Envelope::decode(input).ok()?;
-    let (Wire::Snapshot(chunk) | Wire::State(chunk)) = envelope.message.as_mut()? else {
+    let (Wire::InstallSnapshot(chunk) | Wire::RecoveryChunk(chunk)) = envelope.message.as_mut()?
+    else {
         return None;
     };
     chunk.sum = crc32c::crc32c(&chunk.bytes);
@@ -84,12 +85,12 @@ fn with_valid_checksum(input: &[u8]) -> Option<Vec<u8>> {
 fn fuzz_messages() {
     Fuzz::new("messages").seeds(messages()).run(|input| {
         for bytes in [Some(input.to_vec()), with_valid_checksum(input)].into_iter().flatten() {
-            match Envelope::decode(&bytes) {
+            match raft::decode(&bytes) {
                 Ok(envelope) => {
                     let mut written = Vec::new();
-                    envelope.encode(&mut written);
+                    raft::encode(&envelope, &mut written);
                     assert!(!envelope.to_string().is_empty());
-                    assert_eq!(Envelope::decode(&written), Ok(envelope));
+                    assert_eq!(raft::decode(&written), Ok(envelope));
                 }
                 Err(error) => assert!(!error.to_string().is_empty()),
             }
@@ -153,7 +154,7 @@ fn fuzz_commands() {
             n += 1;
             let command = Command { member: 2, boot: 1, n, ..command }.encode_to_vec().into();
             let (from, to, term) = (NodeId(2), NodeId(1), member.view().term);
-            let message = Message::Forward { command };
+            let message = Message::Custom(Custom::Forward { command });
             member.handle(Input::Receive(Envelope { from, to, term, message }));
             let mut outputs = Vec::new();
             member.flush(&mut outputs);

@@ -2,14 +2,19 @@
 
 use bytes::Bytes;
 use quorate_core::member::Input;
-use quorate_core::raft::{Entry, Envelope, Message};
+use quorate_core::raft::{AppendEntries, Entry, Envelope, Message};
 use quorate_core::types::{Index, LogId, NodeId, Term};
 use quorate_testkit::single_member::SingleMember;
 
 fn append(term: u64, prev: LogId, entries: &[u64], commit: Index) -> Input {
     let entry = |index: &u64| Entry { index: Index(*index), term: Term(2), command: Bytes::new() };
     let entries = entries.iter().map(entry).collect();
-    let message = Message::Append { prev, entries, commit, quiet: false };
+    let message = Message::AppendEntries(AppendEntries {
+        prev_log: prev,
+        entries,
+        leader_commit: commit,
+        commit_only: false,
+    });
     Input::Receive(Envelope { from: NodeId(term), to: NodeId(1), term: Term(term), message })
 }
 

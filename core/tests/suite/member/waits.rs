@@ -5,7 +5,6 @@ use bytes::Bytes;
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::PutRequest;
 use quorate_core::member::{Input, Output};
-use quorate_core::raft::Bounds;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::types::{Index, Ticks};
 use quorate_testkit::single_member::{SingleMember, id};
@@ -63,7 +62,8 @@ fn an_old_command_is_freed_before_the_store_is_durable() {
         node.run([put]);
         command
     };
-    let commands: Vec<_> = (0..Bounds::REAL.loaded + 10).map(|_| put()).collect();
+    let commands: Vec<_> =
+        (0..quorate_core::raft::Limits::DEFAULT.cached_entries + 10).map(|_| put()).collect();
     let (old, recent) = commands.split_at(10);
     assert!(old.iter().all(Bytes::is_unique) && !recent.iter().any(Bytes::is_unique));
     assert_eq!(node.member.view().base.index, Index(0), "a crash would need them");

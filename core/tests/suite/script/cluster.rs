@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use quorate_core::member::{Config, FORWARDS, Input};
-use quorate_core::raft::{Envelope, Message, RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::member::{Config, Input};
+use quorate_core::raft::{self, Envelope, Message};
 use quorate_core::types::{ClusterId, NodeId, Ticks};
 
 use super::node::Node;
@@ -48,8 +48,7 @@ impl Cluster {
             "join" => {
                 let config = self.config.ok_or("there is no cluster yet")?;
                 for id in words.nodes() {
-                    let config = Config { id, seed: id.0, ..config };
-                    self.nodes.insert(id, Node::join(config));
+                    self.nodes.insert(id, Node::join(config_of(id, config)));
                 }
             }
             "deliver" => self.deliver(&mut words)?,
@@ -87,35 +86,27 @@ impl Cluster {
 
     fn bootstrap(&mut self, words: &mut Words<'_>) -> Result<(), String> {
         let voters: BTreeSet<NodeId> = words.nodes().into_iter().collect();
-        let mut config = Config {
-            id: NodeId(0),
-            cluster: ClusterId(1),
-            boot: 1,
-            heartbeat: Ticks(5),
-            election: Ticks(10),
-            discard_batch: 1000,
-            lease_checkpoint: Ticks::from_millis(300_000),
-            kept_tail: 1000,
-            window: WINDOW_BYTES,
-            retention: RETENTION_BYTES,
-            forwards: FORWARDS,
-            seed: 0,
-        };
+        let mut config = Config::new(ClusterId(1), NodeId(0), 1, 0);
+        let raft = &mut config.raft;
+        raft.heartbeat_interval = Ticks(5);
+        raft.election_timeout = Ticks(10);
+        raft.limits.trailing_entries = 1000;
         while let Ok(word) = words.next() {
             match word.split_once('=') {
-                Some(("heartbeat", ticks)) => config.heartbeat = Ticks(number(ticks)?),
-                Some(("election", ticks)) => config.election = Ticks(number(ticks)?),
-                Some(("discard", entries)) => config.discard_batch = number(entries)?,
-                Some(("tail", entries)) => config.kept_tail = number(entries)?,
-                Some(("window", bytes)) => config.window = number(bytes)?,
-                Some(("retention", bytes)) => config.retention = number(bytes)?,
+                Some(("heartbeat", ticks)) => raft.heartbeat_interval = Ticks(number(ticks)?),
+                Some(("election", ticks)) => raft.election_timeout = Ticks(number(ticks)?),
+                Some(("compaction-batch", n)) => raft.limits.compaction_batch = number(n)?,
+                Some(("trailing-entries", n)) => raft.limits.trailing_entries = number(n)?,
+                Some(("cached-entries", n)) => raft.limits.cached_entries = number(n)?,
+                Some(("max-inflight-bytes", n)) => raft.limits.max_inflight_bytes = number(n)?,
+                Some(("max-unapplied-bytes", n)) => raft.limits.max_unapplied_bytes = number(n)?,
+                Some(("catch-up-bytes", n)) => raft.limits.catch_up_bytes = number(n)?,
                 Some(_) | None => return Err(format!("{word:?} is neither node nor option")),
             }
         }
         self.config = Some(config);
         for id in &voters {
-            let config = Config { id: *id, seed: id.0, ..config };
-            self.nodes.insert(*id, Node::bootstrap(config, &voters));
+            self.nodes.insert(*id, Node::bootstrap(config_of(*id, config), &voters));
         }
         Ok(())
     }
@@ -137,7 +128,7 @@ impl Cluster {
     /// corrupted data.
     fn corrupt(&mut self, words: &mut Words<'_>) -> Result<(), String> {
         for at in self.select(words)? {
-            let Message::Snapshot { chunk, .. } = &mut self.wire[at].message else {
+            let Message::InstallSnapshot { chunk, .. } = &mut self.wire[at].message else {
                 return Err(format!("{} is no part of a snapshot", self.wire[at]));
             };
             let mut bytes = chunk.bytes.to_vec();
@@ -163,7 +154,7 @@ impl Cluster {
             } else if let Ok(nth) = word.parse::<usize>() {
                 chosen = chosen.get(nth.wrapping_sub(1)).copied().into_iter().collect();
             } else {
-                chosen.retain(|at| self.wire[*at].message.kind() == word);
+                chosen.retain(|at| raft::kind(&self.wire[*at].message) == word);
             }
         }
         let missed = narrowed && chosen.is_empty();
@@ -201,4 +192,11 @@ impl Cluster {
         self.wire.extend(sent.filter(|sent| sides.get(&sent.from) == sides.get(&sent.to)));
         Ok(result)
     }
+}
+
+/// Returns the cluster's settings for one node.
+fn config_of(id: NodeId, mut config: Config) -> Config {
+    config.raft.id = id;
+    config.raft.seed = id.0;
+    config
 }

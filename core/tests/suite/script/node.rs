@@ -22,10 +22,11 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Refusal, Response};
-use quorate_core::member::{Config, Input, Member, Output};
-use quorate_core::raft::{self, Bounds, Entry, Envelope, View};
+use quorate_core::member::{Config, Input, Member, Output, View};
+use quorate_core::raft::{self, Entry, Envelope};
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request, RequestOutcome};
 use quorate_core::router::{WaitLimits, Waiters};
+use quorate_core::snap::SnapshotTask;
 use quorate_core::store::{Held, Row, Step, Store};
 use quorate_core::types::{HardState, Index, LeaseCounts, LeaseId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::{Identity, Receipt, Recovered, Wal, Write};
@@ -75,7 +76,7 @@ impl Node {
         let command = request::bootstrap_command(voters.iter().map(member).collect());
         let first_entry = Entry { index: Index(1), term: Term(1), command };
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
-        let identity = Identity { cluster: config.cluster, member: config.id };
+        let identity = Identity { cluster: config.cluster, member: config.raft.id };
         Wal::create(identity, first_entry, &mut plan);
         disk.execute(plan);
         Self::start(config, disk, (Store::new(), Vec::new()), Disk::default(), None)
@@ -84,7 +85,7 @@ impl Node {
     /// Creates an empty member that joins an existing cluster.
     pub fn join(config: Config) -> Self {
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
-        let identity = Identity { cluster: config.cluster, member: config.id };
+        let identity = Identity { cluster: config.cluster, member: config.raft.id };
         Wal::create_empty(identity, &mut plan);
         disk.execute(plan);
         Self::start(config, disk, (Store::new(), Vec::new()), Disk::default(), None)
@@ -125,7 +126,7 @@ impl Node {
             stored_rows: rows.len(),
             rows,
             snapshots: Snapshots::start(recovered.identity, snap),
-            waiters: Waiters::new(config.id, config.boot, WAIT_LIMITS),
+            waiters: Waiters::new(config.raft.id, config.raft.incarnation, WAIT_LIMITS),
             served: false,
             config,
         }
@@ -146,14 +147,6 @@ impl Node {
                 }
             }
             "store" => self.sync_backend(),
-            "loaded" => {
-                let bounds = Bounds { loaded: number(words.next()?)?, ..Bounds::REAL };
-                self.member = self.member.clone().with_bounds(bounds);
-            }
-            "unapplied" => {
-                let bounds = Bounds { unapplied: number(words.next()?)?, ..Bounds::REAL };
-                self.member = self.member.clone().with_bounds(bounds);
-            }
             "move" => {
                 let to = words.next()? == "to";
                 let target = words.node().filter(|_| to).ok_or("move n1 to which node?")?;
@@ -231,7 +224,7 @@ impl Node {
         }
         entries.remove(0); // Every log already has the bootstrap entry, in term 1.
         let hard = HardState { term, vote: None };
-        self.make_durable(&[Write { number: 1, hard, entries, discard: None }]);
+        self.make_durable(&[Write { number: 1, hard_state: hard, entries, compact_through: None }]);
         self.crash()
     }
 
@@ -242,7 +235,8 @@ impl Node {
 
     fn restart(&mut self, recovery_peers: Option<Vec<NodeId>>) -> Result<(), String> {
         let recovered = self.disk.recover().map_err(|error| format!("no start: {error}"))?;
-        let config = Config { boot: self.config.boot + 1, ..self.config };
+        let mut config = self.config;
+        config.raft.incarnation += 1;
         let snap = self.snapshots.files();
         self.rows.truncate(self.stored_rows);
         let backend = (self.stored.clone(), take(&mut self.rows));
@@ -268,8 +262,8 @@ impl Node {
     /// Ticks until the election timeout. A candidate that only resends its vote requests has not
     /// timed out yet.
     fn campaign(&mut self) -> Result<(), String> {
-        let leads = self.member.view().leader == Some(self.config.id);
-        for _ in 0..100 * self.config.election.0 {
+        let leads = self.member.view().leader == Some(self.config.raft.id);
+        for _ in 0..100 * self.config.raft.election_timeout.0 {
             if leads || self.lines.iter().any(|line| !line.contains(" request-vote ")) {
                 break;
             }
@@ -299,8 +293,8 @@ impl Node {
             match output {
                 Output::Raft(raft::Output::Persist(write)) => self.writes.push(write),
                 Output::Raft(raft::Output::Send(envelope)) => self.sends.push(envelope),
-                Output::Raft(raft::Output::Apply(group)) => self.committed.extend(group.entries),
-                Output::Raft(raft::Output::Install(snapshot)) => {
+                Output::Raft(raft::Output::Apply(entries)) => self.committed.extend(entries),
+                Output::Raft(raft::Output::Snapshot(SnapshotTask::Install(snapshot))) => {
                     self.snapshots.install = Some(snapshot);
                 }
                 Output::Raft(raft::Output::Snapshot(order)) => self.snapshots.order(order),
@@ -394,7 +388,7 @@ impl Node {
     fn respond(&mut self, responses: impl IntoIterator<Item = (RequestId, RequestOutcome)>) {
         let mut completed = Vec::new();
         let responses = responses.into_iter().inspect(|(id, response)| {
-            let ours = (id.member, id.boot) == (self.config.id, self.config.boot);
+            let ours = (id.member, id.boot) == (self.config.raft.id, self.config.raft.incarnation);
             self.served |=
                 ours && matches!(response, RequestOutcome::Readable | RequestOutcome::Applied(_));
         });

@@ -9,7 +9,7 @@
 use std::mem::take;
 
 use quorate_core::member::Input;
-use quorate_core::snap::Order;
+use quorate_core::snap::SnapshotTask;
 use quorate_core::snap::{Opening, SnapshotFiles, SnapshotSpace};
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::store::{Loader, Reader, Store, Values};
@@ -26,7 +26,7 @@ pub struct Snapshots {
     snapshotter: Snapshotter,
     /// Files as they are after the last sync.
     files: Disk,
-    tasks: Vec<Order>,
+    tasks: Vec<SnapshotTask>,
     /// A complete snapshot that has not replaced the store yet.
     pub install: Option<LogId>,
     /// A snapshot that is in the store, but not yet in the backend.
@@ -48,7 +48,7 @@ impl Snapshots {
     }
 
     /// Queues a snapshot task.
-    pub fn order(&mut self, task: Order) {
+    pub fn order(&mut self, task: SnapshotTask) {
         self.tasks.push(task);
     }
 
@@ -57,20 +57,21 @@ impl Snapshots {
         take(&mut self.tasks).into_iter().filter_map(|task| self.run_task(task, store)).collect()
     }
 
-    fn run_task(&mut self, task: Order, store: &Store) -> Option<Input> {
+    fn run_task(&mut self, task: SnapshotTask, store: &Store) -> Option<Input> {
         let mut ops = Vec::new();
         let result = match task {
-            Order::Capture { outgoing, offset, .. } => {
+            SnapshotTask::Read { id: outgoing, offset, .. } => {
                 self.snapshotter.capture(store, outgoing, offset, &mut Values::default())
             }
-            Order::Release { outgoing, .. } => {
+            SnapshotTask::Release { id: outgoing, .. } => {
                 self.snapshotter.release(outgoing);
                 None
             }
-            Order::Keep(piece) => {
-                Some(self.snapshotter.keep(&piece, SnapshotSpace::ENDLESS, &mut ops).0.done())
+            SnapshotTask::Install(_) => unreachable!("the node installs a snapshot"),
+            SnapshotTask::Write { id, chunk, .. } => {
+                Some(self.snapshotter.keep(id, &chunk, SnapshotSpace::ENDLESS, &mut ops).0.done())
             }
-            Order::Forget(snapshot) => {
+            SnapshotTask::Delete(snapshot) => {
                 self.snapshotter.forget(snapshot, &mut ops);
                 None
             }

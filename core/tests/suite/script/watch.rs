@@ -37,7 +37,7 @@ impl Watches {
     pub fn new(config: &Config, store: &Store) -> Self {
         let settings = Settings {
             cluster: config.cluster,
-            member: config.id,
+            member: config.raft.id,
             queue: 250,
             all_queues: usize::MAX,
             least_queue: 0,
@@ -47,8 +47,8 @@ impl Watches {
             fetch: 4,
             watchers_per_step: 100,
             progress: Ticks(60_000),
-            leaderless: Ticks(3 * config.election.0),
-            seed: config.seed,
+            leaderless: Ticks(3 * config.raft.election_timeout.0),
+            seed: config.raft.seed,
         };
         let hub = Hub::new(settings, store.revision(), store.compact_revision());
         let (news, streams, lines) = (Vec::new(), BTreeMap::new(), Vec::new());

@@ -137,7 +137,7 @@ fn long() -> Log {
     let outsized = builder.next(3, Some(1), &[5000]);
     builder.run(&outsized);
     let mut compacting = builder.next(3, Some(1), &[100]);
-    compacting.discard = Some(id(2, 2));
+    compacting.compact_through = Some(id(2, 2));
     builder.run(&compacting);
     let last = builder.next(3, Some(1), &[2, 600]);
     builder.run(&last);

@@ -51,15 +51,15 @@ fn a_batch_byte_by_byte() {
     let (mut disk, mut wal) = bootstrapped(layout(4096));
     let first = Write {
         number: 1,
-        hard: hard(0x22, Some(0xb0b)),
+        hard_state: hard(0x22, Some(0xb0b)),
         entries: vec![entry(2, 0x21, b"two"), entry(3, 0x22, &[0; 500])],
-        discard: Some(id(1, 1)),
+        compact_through: Some(id(1, 1)),
     };
     let second = Write {
         number: 2,
-        hard: hard(0x23, None),
+        hard_state: hard(0x23, None),
         entries: vec![entry(0x101, 0x23, b"beyond")],
-        discard: Some(id(0x100, 0x23)),
+        compact_through: Some(id(0x100, 0x23)),
     };
     run(&mut disk, &mut wal, &[first]);
     run(&mut disk, &mut wal, &[second]);

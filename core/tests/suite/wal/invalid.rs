@@ -233,7 +233,8 @@ fn a_renamed_segment_is_rejected() {
 #[test]
 fn a_mismatched_wal_and_backend_are_rejected() {
     let (mut disk, mut wal) = bootstrapped(LAYOUT);
-    let mark = Write { discard: Some(model::id(2, 1)), ..write(2, hard(2, None), Vec::new()) };
+    let mark =
+        Write { compact_through: Some(model::id(2, 1)), ..write(2, hard(2, None), Vec::new()) };
     let entries = vec![entry(2, 1, b""), entry(3, 1, b""), entry(4, 2, b"")];
     run(&mut disk, &mut wal, &[write(1, hard(2, None), entries)]);
     run(&mut disk, &mut wal, &[mark]);
@@ -312,7 +313,7 @@ fn an_unreadable_directory_is_not_treated_as_empty() {
 fn a_log_at_the_maximum_index_is_recovered() {
     let (mut disk, mut wal) = bootstrapped(LAYOUT);
     let last = model::id(u64::MAX, 1);
-    let mark = Write { discard: Some(last), ..write(1, hard(1, None), Vec::new()) };
+    let mark = Write { compact_through: Some(last), ..write(1, hard(1, None), Vec::new()) };
     run(&mut disk, &mut wal, &[mark]);
     let Ok(Found::Log(log)) = recover(&disk, LAYOUT) else { panic!("it was made") };
     assert_eq!(log.base, last);

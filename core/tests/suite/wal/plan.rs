@@ -23,7 +23,7 @@ fn with_second_segment() -> (Disk, Wal) {
 }
 
 fn discarding(number: u64, mark: LogId) -> Write {
-    Write { discard: Some(mark), ..write(number, hard(2, Some(7)), Vec::new()) }
+    Write { compact_through: Some(mark), ..write(number, hard(2, Some(7)), Vec::new()) }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_core::raft::View;
+use quorate_core::member::View;
 use quorate_core::startup::Standing;
 use quorate_core::types::{NodeId, Term};
 use tokio::sync::watch;

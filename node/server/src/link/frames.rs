@@ -30,7 +30,7 @@ use quorate_core::link::bulk::{
 };
 use quorate_core::link::{Beat, FRAGMENTS, MAX_CONNECTIONS, TWO_WAY};
 use quorate_core::member::DiskReport;
-use quorate_core::raft::Envelope;
+use quorate_core::raft::{self, Envelope};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -68,7 +68,7 @@ impl Framing {
 
     /// Appends a framed envelope to `out`, and returns its size without the frame.
     pub fn put(self, envelope: &Envelope, out: &mut Vec<u8>) -> usize {
-        self.put_frame(0, out, |out| envelope.encode(out))
+        self.put_frame(0, out, |out| raft::encode(envelope, out))
     }
 
     /// Appends a bulk frame to `out`.

@@ -3,7 +3,8 @@
 use std::time::Instant;
 
 use quorate_core::api::etcdserverpb::Member;
-use quorate_core::raft::{RoleKind, View};
+use quorate_core::member::View;
+use quorate_core::raft::RoleKind;
 use quorate_core::types::{Index, NodeId};
 use quorate_core::wal::Identity;
 use tracing::info;

@@ -163,7 +163,7 @@ impl Member {
         let MemberParts { directory, waiters, status, members, auth, space, store, lacks_store } =
             parts;
         auth.update_enabled(&store);
-        let is_learner = AtomicBool::new(store.is_learner(config.id));
+        let is_learner = AtomicBool::new(store.is_learner(config.raft.id));
         Self {
             identity: directory.identity,
             view: ClusterView::new(
@@ -178,7 +178,7 @@ impl Member {
             waiters,
             status,
             watchers: Arc::new(Watchers::new()),
-            releases: KnownReleases::new(config.id),
+            releases: KnownReleases::new(config.raft.id),
             names: MemberNames::new(&members),
             auth,
             space,
@@ -195,7 +195,9 @@ impl Member {
             v2_changes: watch::Sender::new(false),
             v2_counts: Counts::new(),
             metrics: Metrics::new(flags.extensive_metrics),
-            leader_timeout: TICK * 3 * u32::try_from(config.election.0).unwrap_or(u32::MAX / 3),
+            leader_timeout: TICK
+                * 3
+                * u32::try_from(config.raft.election_timeout.0).unwrap_or(u32::MAX / 3),
             loads: ValueLoader::default(),
             responses: Responses::new(flags.space.response_bytes),
             backup: OnceLock::new(),

@@ -143,7 +143,7 @@ impl PeerConnections {
                 }
                 self.link.set_route(route);
                 if id.is_none() {
-                    self.member.inbox.push(member::Input::CutOff(self.link.peer));
+                    self.member.inbox.push(member::Input::Unreachable(self.link.peer));
                 }
             }
             Output::Beat(id, beat) => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_common::net::tcp::describe;
 use quorate_core::link::bulk::{BulkFrame, Oversized};
 use quorate_core::link::{self, ConnectionId};
-use quorate_core::raft::{CodecError, Envelope};
+use quorate_core::raft::{self, CodecError, Envelope};
 use quorate_core::startup::Deferral;
 use quorate_core::types::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -196,7 +196,7 @@ fn on_probe_response(member: &Member, peer: NodeId, time: u64) {
 }
 
 fn decode(bytes: &[u8], from: NodeId, to: NodeId) -> Result<Envelope, Disconnect> {
-    let envelope = Envelope::decode(bytes)?;
+    let envelope = raft::decode(bytes)?;
     if envelope.from != from || envelope.to != to {
         return Err(Disconnect::Invalid(format!(
             "wrong sender or recipient for this stream: {envelope}"

@@ -57,7 +57,7 @@ pub fn check_and_record(
     check(member, other, headers)?;
     let release = read(headers)?;
     member.releases.record(other, release, read_level(headers)?);
-    member.inbox.push(Input::Runs(other, release));
+    member.inbox.push(Input::PeerRelease(other, release));
     Ok(())
 }
 

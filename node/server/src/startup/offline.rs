@@ -60,7 +60,7 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
         .and_then(|markers| markers.check_owner(&files, wal.identity.cluster))
         .map_err(|error| error.to_string())?;
     let keyspace = Keyspace::read(&mut files, &wal).map_err(|error| with_advice(data, error))?;
-    Ok((replayed(keyspace.store, &wal), wal.promised))
+    Ok((replayed(keyspace.store, &wal), wal.lost_through))
 }
 
 /// Reads a stopped member's keyspace from its backend only, ignoring the WAL.

@@ -88,7 +88,12 @@ impl Member {
 
     fn persist(&mut self, entries: Vec<Entry>, discard: Option<LogId>) {
         self.writes += 1;
-        let write = Write { number: self.writes, hard: self.recovered.hard, entries, discard };
+        let write = Write {
+            number: self.writes,
+            hard_state: self.recovered.hard,
+            entries,
+            compact_through: discard,
+        };
         let mut plan = Vec::new();
         let receipt = self.recovered.wal.plan(&[write], &mut plan);
         plan.iter().for_each(|op| self.disk.execute(op).unwrap());

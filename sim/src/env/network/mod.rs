@@ -24,7 +24,7 @@ mod upload;
 
 use std::num::NonZeroU64;
 
-use quorate_core::raft::{Envelope, Message};
+use quorate_core::raft::{self, AppendEntries, Custom, Envelope, Message, ReadId};
 
 use crate::base::counters::{Counter, Counters};
 use crate::base::fast_map::FastMap;
@@ -107,8 +107,8 @@ struct InFlight {
 #[must_use]
 pub fn encoded(envelope: &Envelope) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(64);
-    envelope.encode(&mut bytes);
-    let decoded = Envelope::decode(&bytes).ok();
+    raft::encode(envelope, &mut bytes);
+    let decoded = raft::decode(&bytes).ok();
     assert_eq!(decoded.as_ref(), Some(envelope), "the encoding does not round-trip");
     bytes
 }
@@ -447,40 +447,45 @@ fn uploads(settings: &Settings, latencies: &Latencies) -> Vec<Upload> {
 /// The identity of a message, which does not depend on what else happens in the run.
 fn identity(rng: KeyedRng, envelope: &Envelope) -> KeyedRng {
     let (first, second) = match &envelope.message {
-        Message::RequestPreVote { last } | Message::RequestVote { last } => {
+        Message::PreVote { last_log: last } | Message::RequestVote { last_log: last } => {
             (last.index.0, last.term.0)
         }
-        Message::PreVote { granted, term } => (term.0, u64::from(*granted)),
-        Message::Vote { granted } => (0, u64::from(*granted)),
-        Message::Append { prev, entries, .. } => (prev.index.0, entries.len() as u64),
-        Message::AppendAccepted { matched } => (matched.0, 0),
-        Message::AppendRejected { prev, hint } => (prev.0, hint.index.0),
-        Message::Heartbeat { round, .. } => (*round, 0),
-        Message::HeartbeatEcho { round } => (*round, 0),
-        Message::Forward { command } | Message::Returned { command, .. } => {
+        Message::PreVoteResponse { vote_granted: granted, proposed_term: term } => {
+            (term.0, u64::from(*granted))
+        }
+        Message::RequestVoteResponse { vote_granted: granted } => (0, u64::from(*granted)),
+        Message::AppendEntries(AppendEntries { prev_log: prev, entries, .. }) => {
+            (prev.index.0, entries.len() as u64)
+        }
+        Message::AppendAccepted { match_index: matched } => (matched.0, 0),
+        Message::AppendRejected { prev_log_index: prev, hint } => (prev.0, hint.index.0),
+        Message::Heartbeat { read_round: round, .. } => (*round, 0),
+        Message::HeartbeatResponse { read_round: round } => (*round, 0),
+        Message::Custom(Custom::Forward { command })
+        | Message::Custom(Custom::Returned { command, .. }) => {
             let id = quorate_core::request::requester_of(command);
             (id.map_or(0, |id| id.boot), id.map_or(0, |id| id.n))
         }
-        Message::AskReadIndex { boot, round } => (*boot, *round),
-        Message::ReadIndex { boot, round, .. } => (*boot, *round),
-        Message::AskLeases { boot, questions } => {
+        Message::ReadIndex { id: ReadId { session: boot, sequence: round } } => (*boot, *round),
+        Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, .. } => {
+            (*boot, *round)
+        }
+        Message::Custom(Custom::LeaseRequests { boot, requests: questions }) => {
             (*boot, questions.first().map_or(0, |request| request.n))
         }
-        Message::TellLeases { boot, answers, .. } => {
+        Message::Custom(Custom::LeaseResponses { boot, responses: answers, .. }) => {
             (*boot, answers.first().map_or(0, |response| response.n))
         }
-        Message::Snapshot { outgoing, chunk } | Message::State { outgoing, chunk } => {
-            (outgoing.0, chunk.offset)
-        }
-        Message::SnapshotKept { outgoing, end } | Message::StateKept { outgoing, end } => {
-            (outgoing.0, *end)
-        }
-        Message::AskState { from } => (from.0, 0),
-        Message::SnapshotRefused { outgoing } => (outgoing.0, 0),
+        Message::InstallSnapshot { id: outgoing, chunk }
+        | Message::RecoveryChunk { id: outgoing, chunk } => (outgoing.0, chunk.offset),
+        Message::SnapshotAck { id: outgoing, offset: end }
+        | Message::RecoveryAck { id: outgoing, offset: end } => (outgoing.0, *end),
+        Message::RecoveryRequest { min_index: from } => (from.0, 0),
+        Message::SnapshotRejected { id: outgoing } => (outgoing.0, 0),
         Message::TimeoutNow => (0, 0),
     };
     let link = rng.of(envelope.from.0 << 8 | envelope.to.0);
-    link.named(envelope.message.kind()).of(envelope.term.0).of(first).of(second)
+    link.named(raft::kind(&envelope.message)).of(envelope.term.0).of(first).of(second)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ fn outgoing(envelope: &Envelope) -> Outgoing {
 }
 
 fn accepted(to: u64, matched: u64) -> Envelope {
-    let message = Message::AppendAccepted { matched: Index(matched) };
+    let message = Message::AppendAccepted { match_index: Index(matched) };
     Envelope { from: NodeId(1), to: NodeId(to), term: Term(3), message }
 }
 

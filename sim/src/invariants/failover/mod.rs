@@ -94,7 +94,8 @@ impl Follower {
     }
 
     fn receive(&mut self, cluster: &Cluster, member: usize, input: &Input) {
-        if let (Input::Kept { .. } | Input::Installed(_), Some(evidence)) = (input, self.evidence())
+        if let (Input::ChunkWritten { .. } | Input::Installed(_), Some(evidence)) =
+            (input, self.evidence())
         {
             *evidence = Evidence::default();
         }
@@ -103,7 +104,7 @@ impl Follower {
         self.detection.restart_timer(index_of(from));
         if *message == Message::TimeoutNow {
             self.observe_term(term.next());
-        } else if !matches!(message, Message::RequestPreVote { .. }) {
+        } else if !matches!(message, Message::PreVote { .. }) {
             self.observe_term(term);
         }
         if sending_leader(input) == Some((self.term, from)) {
@@ -116,7 +117,7 @@ impl Follower {
         if cluster.hosts[member].store().is_some_and(|store| store.has_removed(from)) {
             self.contact = None;
         }
-        if let Message::RequestPreVote { last } = *message {
+        if let Message::PreVote { last_log: last } = *message {
             self.receive_pre_vote_request(cluster, envelope, last);
         } else if let Message::RequestVote { .. } = message {
             self.campaigns.extend_failover(cluster.time_of(member));
@@ -219,12 +220,14 @@ impl Checker for Failover {
             self.followers[member].requests.values_mut().for_each(|open| open.may_deny = true);
         }
         self.has_campaigned =
-            round.sends.iter().any(|it| matches!(it.message, Message::RequestPreVote { .. }));
+            round.sends.iter().any(|it| matches!(it.message, Message::PreVote { .. }));
         Ok(())
     }
 
     fn on_send(&mut self, _: &Cluster, member: usize, envelope: &Envelope, _: u64) -> Check {
-        let Message::PreVote { granted, .. } = envelope.message else { return Ok(()) };
+        let Message::PreVoteResponse { vote_granted: granted, .. } = envelope.message else {
+            return Ok(());
+        };
         let (requests, name, to) =
             (&mut self.followers[member].requests, Name(member), envelope.to);
         let Some(open) = requests.remove(&to) else { return Ok(()) };

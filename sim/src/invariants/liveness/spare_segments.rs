@@ -61,7 +61,12 @@ mod tests {
         let Ok(Found::Log(mut found)) = wal::recover(&disk, LAYOUT) else { panic!("no log") };
         for number in 2..=40 {
             let discard = (number == 40).then(|| entry(20).id());
-            let write = Write { number, hard: found.hard, entries: vec![entry(number)], discard };
+            let write = Write {
+                number,
+                hard_state: found.hard,
+                entries: vec![entry(number)],
+                compact_through: discard,
+            };
             let _ = found.wal.plan(&[write], &mut ops);
         }
         ops.iter().filter(|op| is_done(op)).for_each(|op| disk.execute(op));

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::member::View;
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::View;
 use quorate_core::types::{Index, NodeId, Ticks};
 
 use crate::base::spec;

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::raft::{Entry, Envelope, Message, View};
+use quorate_core::member::View;
+use quorate_core::raft::{Custom, Entry, Envelope, Message};
 use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
 
 use super::{Check, Turn};
@@ -215,28 +216,30 @@ impl MemberModel {
     pub fn on_send(&self, envelope: &Envelope) -> Check {
         let term = envelope.term;
         let is_valid = match &envelope.message {
-            Message::Vote { granted: true } => self.cannot_vote_otherwise(term, envelope.to),
+            Message::RequestVoteResponse { vote_granted: true } => {
+                self.cannot_vote_otherwise(term, envelope.to)
+            }
             Message::RequestVote { .. } => self.cannot_vote_otherwise(term, envelope.from),
-            Message::AppendAccepted { matched } => self.holds(*matched, term),
-            Message::Vote { granted: false }
-            | Message::RequestPreVote { .. }
+            Message::AppendAccepted { match_index: matched } => self.holds(*matched, term),
+            Message::RequestVoteResponse { vote_granted: false }
             | Message::PreVote { .. }
-            | Message::Append { .. }
+            | Message::PreVoteResponse { .. }
+            | Message::AppendEntries(_)
             | Message::AppendRejected { .. }
             | Message::Heartbeat { .. }
-            | Message::HeartbeatEcho { .. }
-            | Message::Forward { .. }
-            | Message::Returned { .. }
-            | Message::AskReadIndex { .. }
+            | Message::HeartbeatResponse { .. }
+            | Message::Custom(Custom::Forward { .. })
+            | Message::Custom(Custom::Returned { .. })
             | Message::ReadIndex { .. }
-            | Message::AskLeases { .. }
-            | Message::TellLeases { .. }
-            | Message::Snapshot { .. }
-            | Message::SnapshotKept { .. }
-            | Message::SnapshotRefused { .. }
-            | Message::AskState { .. }
-            | Message::State { .. }
-            | Message::StateKept { .. }
+            | Message::ReadIndexResponse { .. }
+            | Message::Custom(Custom::LeaseRequests { .. })
+            | Message::Custom(Custom::LeaseResponses { .. })
+            | Message::InstallSnapshot { .. }
+            | Message::SnapshotAck { .. }
+            | Message::SnapshotRejected { .. }
+            | Message::RecoveryRequest { .. }
+            | Message::RecoveryChunk { .. }
+            | Message::RecoveryAck { .. }
             | Message::TimeoutNow => true,
         };
         if is_valid {

@@ -308,7 +308,7 @@ impl RaftModel for RaftChecker {
         }
         self.check_voters(write)?;
         voters::check_leader_stays_voter(member, write, turn)?;
-        if let Some(discard) = write.discard {
+        if let Some(discard) = write.compact_through {
             self.check_snapshot(member, discard)?;
         }
         let replaced = self.members[member].on_write(change);

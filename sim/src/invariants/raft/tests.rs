@@ -5,12 +5,13 @@ use prost::Message as _;
 use quorate_core::api::etcdserverpb::{Member, PutRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, Voters as Changed};
+use quorate_core::member::View;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::Message;
 use quorate_core::request::{MAX_REQUEST_BYTES, Request, bootstrap_command, put};
 use quorate_core::types::LeaseCounts;
 
-use quorate_core::raft::{RoleKind, View};
+use quorate_core::raft::RoleKind;
 
 use super::*;
 
@@ -33,8 +34,12 @@ impl Cluster {
         self.1[member] += 1;
         let vote = (vote > 0).then_some(NodeId(vote));
         let hard = HardState { term: Term(term), vote };
-        let write =
-            Write { number: self.1[member], hard, entries: entries.to_vec(), discard: None };
+        let write = Write {
+            number: self.1[member],
+            hard_state: hard,
+            entries: entries.to_vec(),
+            compact_through: None,
+        };
         self.0.on_write(member, &write, &idle_turn(term, RoleKind::Follower, 1)).map(drop)
     }
 
@@ -145,7 +150,12 @@ fn checks_log_matching_for_snapshot_and_entry_in_one_write() {
         assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 3), Ok(()));
         let hard = HardState { term: Term(2), vote: None };
         let discard = Some(LogId { index: Index(3), term: Term(term) });
-        let write = Write { number: 1, hard, entries: vec![log[2].clone()], discard };
+        let write = Write {
+            number: 1,
+            hard_state: hard,
+            entries: vec![log[2].clone()],
+            compact_through: discard,
+        };
         cluster.0.on_write(2, &write, &idle_turn(2, RoleKind::Follower, 1))
     };
     assert_eq!(after_snapshot(2), Ok(0));
@@ -160,7 +170,7 @@ fn detects_leader_overwriting_its_entries() {
     assert_eq!(cluster.write(0, 2, 1, &[entry(2, 2, "a")]), Ok(()));
     let hard = HardState { term: Term(2), vote: Some(NodeId(1)) };
     let entries = vec![entry(2, 2, "a")];
-    let write = Write { number: 9, hard, entries, discard: None };
+    let write = Write { number: 9, hard_state: hard, entries, compact_through: None };
     let led = idle_turn(2, RoleKind::Leader, 1);
     assert_violates(cluster.0.on_write(0, &write, &led), Invariant::LeaderAppendOnly);
 }
@@ -306,8 +316,8 @@ fn detects_votes_and_acks_sent_before_persisting() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.request_write(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
     let envelope = |message| Envelope { from: NodeId(2), to: NodeId(1), term: Term(2), message };
-    let vote = envelope(Message::Vote { granted: true });
-    let accepted = envelope(Message::AppendAccepted { matched: Index(2) });
+    let vote = envelope(Message::RequestVoteResponse { vote_granted: true });
+    let accepted = envelope(Message::AppendAccepted { match_index: Index(2) });
     assert_violates(cluster.0.on_send(1, &vote), Invariant::Durability);
     let hard = HardState { term: Term(2), vote: Some(NodeId(1)) };
     let kept = LogModel::new(hard, LogId::default(), &[bootstrap_entry(), entry(2, 2, "a")]);

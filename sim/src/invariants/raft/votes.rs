@@ -26,20 +26,19 @@ impl Candidacies {
     /// lost, if any.
     pub fn on_send(&mut self, envelope: &Envelope, lost_ack: Option<LogId>) -> Check {
         let Envelope { from, to, term, .. } = *envelope;
-        if let Message::RequestVote { last } = envelope.message {
+        if let Message::RequestVote { last_log: last } = envelope.message {
             let known = self.0.entry((from, term)).or_insert(last);
             if last.is_as_recent_as(*known) {
                 *known = last;
             }
         }
         let Some(lost_ack) = lost_ack else { return Ok(()) };
-        let campaigns = matches!(
-            envelope.message,
-            Message::RequestPreVote { .. } | Message::RequestVote { .. }
-        );
+        let campaigns =
+            matches!(envelope.message, Message::PreVote { .. } | Message::RequestVote { .. });
         let lacks = |last: &LogId| !last.is_as_recent_as(lost_ack);
-        let votes_for_stale = matches!(envelope.message, Message::Vote { granted: true })
-            && self.0.get(&(to, term)).is_some_and(lacks);
+        let votes_for_stale =
+            matches!(envelope.message, Message::RequestVoteResponse { vote_granted: true })
+                && self.0.get(&(to, term)).is_some_and(lacks);
         if !campaigns && !votes_for_stale {
             return Ok(());
         }

@@ -161,7 +161,7 @@ fn connect(cluster: &mut Cluster, at: usize, to: usize, attempt: u64) {
         ours.connections.insert((peer, own), Remote { machine, boot: theirs.boot, id });
         // The release in a handshake tells a member without a keyspace that it may ask this peer.
         if ours.store.members().is_empty() {
-            ours.inbox.push(Input::Runs(peer, Some(version::Release::FIRST)));
+            ours.inbox.push(Input::PeerRelease(peer, Some(version::Release::FIRST)));
         }
         for replaced in ours.processes.on_open(peer, own, process(theirs)) {
             close(ours, peer, replaced);

@@ -24,7 +24,7 @@ const SHORT_TAIL: u64 = 4;
 const LONG_TAIL: u64 = 1000;
 
 /// Returns a cluster whose members serve. Nothing is promised about their writes.
-fn bootstrapped(seed: u64, kept_tail: u64) -> Cluster {
+fn bootstrapped(seed: u64, trailing_entries: u64) -> Cluster {
     let plan = StartupPlan {
         seed,
         members: MEMBERS,
@@ -34,7 +34,7 @@ fn bootstrapped(seed: u64, kept_tail: u64) -> Cluster {
     };
     let mut cluster = Cluster::new(&plan, None);
     for machine in &mut cluster.machines[..MEMBERS] {
-        (machine.flags, machine.kept_tail) = (Flags::bootstrap(MEMBERS), kept_tail);
+        (machine.flags, machine.trailing_entries) = (Flags::bootstrap(MEMBERS), trailing_entries);
         machine.start(Role::Outsider);
     }
     cluster.pass(150).unwrap();
@@ -70,10 +70,10 @@ fn elect(cluster: &mut Cluster, elections: usize) {
 /// others, and returns once they have a leader.
 fn restored_quorum(
     seed: u64,
-    kept_tail: u64,
+    trailing_entries: u64,
     between: impl FnOnce(&mut Cluster, usize),
 ) -> (Cluster, usize) {
-    let (mut cluster, mut random) = (bootstrapped(seed, kept_tail), Random::new(seed));
+    let (mut cluster, mut random) = (bootstrapped(seed, trailing_entries), Random::new(seed));
     let late = random.below(MEMBERS as u64) as usize;
     let mut copies: Vec<_> = cluster.machines.iter().map(|it| it.data.clone()).collect();
     between(&mut cluster, late);
@@ -105,8 +105,10 @@ fn assert_only_exit(cluster: &mut Cluster, late: usize, seed: u64) {
 #[test]
 fn a_later_copy_exits_and_the_serving_members_do_not() {
     for seed in 0..60 {
-        let (elections, kept_tail) = if seed % 3 == 0 { (5, SHORT_TAIL) } else { (0, LONG_TAIL) };
-        let (mut cluster, late) = restored_quorum(seed, kept_tail, |it, _| elect(it, elections));
+        let (elections, trailing_entries) =
+            if seed % 3 == 0 { (5, SHORT_TAIL) } else { (0, LONG_TAIL) };
+        let (mut cluster, late) =
+            restored_quorum(seed, trailing_entries, |it, _| elect(it, elections));
         // The others' log may be shorter or longer than the late member's by then.
         cluster.pass(5 + seed * 7 % 60).unwrap();
         cluster.machines[late].start(Role::Outsider);

@@ -60,7 +60,7 @@ pub(super) struct Machine {
     /// Whether a lagging peer has reported the ID of its removed predecessor instead.
     pub got_former_id: bool,
     /// The entries that it keeps for lagging followers.
-    pub kept_tail: u64,
+    pub trailing_entries: u64,
     /// Changes with each start.
     rng: KeyedRng,
 }
@@ -119,7 +119,7 @@ impl Machine {
             interruption: None,
             added_as: None,
             got_former_id: false,
-            kept_tail: 4,
+            trailing_entries: 4,
             rng: KeyedRng::new(seed, "machine").of(index as u64),
         }
     }
@@ -186,7 +186,8 @@ impl Machine {
                 Ok(Step::Start(started)) => {
                     self.got_former_id &=
                         self.flags.existing && self.added_as != Some(started.wal.identity.member);
-                    let member = Member::new(*started, self.rng.number().max(1), self.kept_tail);
+                    let member =
+                        Member::new(*started, self.rng.number().max(1), self.trailing_entries);
                     log(format_args!(
                         "starts as member {}: {:?}",
                         member.identity.member,

@@ -9,10 +9,10 @@ use quorate_core::api::wire::Publish;
 use quorate_core::api::wire::command::Action;
 use quorate_core::link::TimeoutScale;
 use quorate_core::link::{ConnectionId, Link};
-use quorate_core::member::{Config, Consensus, FORWARDS, Input, Round};
-use quorate_core::raft::{Envelope, RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::member::{Config, Consensus, Input, Round};
+use quorate_core::raft::Envelope;
 use quorate_core::request::{self, RequestLimits, RequestOutcome};
-use quorate_core::snap::{Order, SnapshotFiles, SnapshotSpace};
+use quorate_core::snap::{SnapshotFiles, SnapshotSpace, SnapshotTask};
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::startup::{Admission, AdmissionState, Operation, PeerProcesses, Started};
 use quorate_core::store::{FULL_BATCH_BYTES, Image, Store, Values};
@@ -65,24 +65,15 @@ pub(super) struct Remote {
 }
 
 impl Member {
-    pub fn new(mut started: Started, boot: u64, kept_tail: u64) -> Self {
+    pub fn new(mut started: Started, boot: u64, trailing_entries: u64) -> Self {
         let identity = started.wal.identity;
         let admission = Admission::new(&started, TimeoutScale::default());
         let processes = PeerProcesses::new(&started, TimeoutScale::default());
-        let config = Config {
-            id: identity.member,
-            cluster: identity.cluster,
-            boot,
-            heartbeat: Ticks(5),
-            election: Ticks(20),
-            discard_batch: 4 * kept_tail,
-            lease_checkpoint: Ticks::from_millis(300_000),
-            kept_tail,
-            window: WINDOW_BYTES,
-            retention: RETENTION_BYTES,
-            forwards: FORWARDS,
-            seed: boot,
-        };
+        let mut config = Config::new(identity.cluster, identity.member, boot, boot);
+        config.raft.heartbeat_interval = Ticks(5);
+        config.raft.election_timeout = Ticks(20);
+        config.raft.limits.compaction_batch = 4 * trailing_entries;
+        config.raft.limits.trailing_entries = trailing_entries;
         let sources = started.keyspace_sources();
         let consensus =
             quorate_core::startup::start(config, &mut started.wal, &started.store, sources);
@@ -202,10 +193,10 @@ impl Member {
         round.orders.into_iter().for_each(|order| self.execute_order(order, data));
     }
 
-    fn execute_order(&mut self, order: Order, data: &mut DataDirectory) {
+    fn execute_order(&mut self, order: SnapshotTask, data: &mut DataDirectory) {
         let mut ops = Vec::new();
         match order {
-            Order::Capture { outgoing, offset, .. } => {
+            SnapshotTask::Read { id: outgoing, offset, .. } => {
                 self.inbox.extend(self.snapshotter.capture(
                     &self.store,
                     outgoing,
@@ -213,12 +204,14 @@ impl Member {
                     &mut Values::default(),
                 ));
             }
-            Order::Release { outgoing, .. } => self.snapshotter.release(outgoing),
-            Order::Keep(piece) => {
-                let (unkept, _) = self.snapshotter.keep(&piece, SnapshotSpace::ENDLESS, &mut ops);
+            SnapshotTask::Release { id: outgoing, .. } => self.snapshotter.release(outgoing),
+            SnapshotTask::Install(_) => unreachable!("a round lists its installation separately"),
+            SnapshotTask::Write { id, chunk, .. } => {
+                let (unkept, _) =
+                    self.snapshotter.keep(id, &chunk, SnapshotSpace::ENDLESS, &mut ops);
                 self.inbox.push(unkept.done());
             }
-            Order::Forget(snapshot) => self.snapshotter.forget(snapshot, &mut ops),
+            SnapshotTask::Delete(snapshot) => self.snapshotter.forget(snapshot, &mut ops),
         }
         ops.iter().for_each(|op| data.snapshots.execute(op));
     }

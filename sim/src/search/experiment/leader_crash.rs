@@ -106,7 +106,7 @@ impl LeaderCrash {
         state.hard_state.term = FIRST_TERM;
         let ids = (1..=log_length).map(|index| LogId { index: Index(index), term: FIRST_TERM });
         state.entries = ids.map(|id| Entry { id, payload: Payload::Noop }).collect();
-        Raft::try_new(config, state).expect("the settings were validated")
+        Raft::new(config, state).expect("the settings were validated")
     }
 }
 

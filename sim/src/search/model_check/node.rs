@@ -22,12 +22,10 @@ use quorate_core::api::etcdserverpb::{self, PutRequest};
 use quorate_core::api::wire::MemberChange;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::member_change::Change;
-use quorate_core::member::{Config, FORWARDS, Input, Member, Output};
-use quorate_core::raft::{
-    self, Entry, Envelope, Message, RETENTION_BYTES, Start, View, WINDOW_BYTES,
-};
+use quorate_core::member::{Config, Input, Member, Output, View};
+use quorate_core::raft::{self, AppendEntries, Entry, Envelope, InitialState, Message};
 use quorate_core::request::{self, Request, RequestLimits};
-use quorate_core::snap::{Chunk, ChunkResult, Order, ReceivedChunk};
+use quorate_core::snap::{Chunk, ChunkOutcome, SnapshotTask};
 use quorate_core::store::Store;
 use quorate_core::types::{
     ClusterId, HardState, Index, LogId, NodeId, RequestId, Seconds, Term, Ticks,
@@ -35,6 +33,9 @@ use quorate_core::types::{
 use quorate_core::wal::{self, Found, Identity, Layout, Receipt, Wal, Write};
 
 use crate::env::disk::Disk;
+
+/// The shortest valid election timeout. It has no random part, so a timeout is one event.
+const TIMEOUT: Ticks = Ticks(2);
 
 /// Something that happens to a member.
 #[derive(Clone, Debug)]
@@ -101,20 +102,13 @@ impl Node {
     /// Creates a member. An initial member has the bootstrap entry, and any other has an empty
     /// disk. A lying disk reverts to this state in each crash.
     pub fn new(id: NodeId, initial: &[NodeId], has_lying_disk: bool) -> Self {
-        let config = Config {
-            id,
-            cluster: ClusterId(1),
-            boot: 0,
-            heartbeat: Ticks(1),
-            election: Ticks(1), // Each tick is a timeout, without randomness.
-            discard_batch: 1,
-            lease_checkpoint: Ticks(u64::MAX),
-            kept_tail: 0, // Only entries in the backend are discarded.
-            window: WINDOW_BYTES,
-            retention: RETENTION_BYTES,
-            forwards: FORWARDS,
-            seed: 0,
-        };
+        let mut config = Config::new(ClusterId(1), id, 0, 0);
+        config.raft.heartbeat_interval = Ticks(1);
+        config.raft.election_timeout = TIMEOUT;
+        config.raft.elections.max_timeout = Some(TIMEOUT);
+        config.raft.limits.compaction_batch = 1;
+        config.raft.limits.trailing_entries = 0; // Only entries in the backend are discarded.
+        config.lease_checkpoint_interval = Ticks(u64::MAX);
         let members =
             initial.iter().map(|id| etcdserverpb::Member { id: id.0, ..Default::default() });
         let command = request::bootstrap_command(members.collect());
@@ -126,19 +120,15 @@ impl Node {
     }
 
     fn start(mut config: Config, disk: Durable, reverts_to: Option<Durable>) -> Self {
-        config.boot += 1;
+        config.raft.incarnation += 1;
         let mut store = Store::new();
         store.apply(&disk.log[..disk.stored]);
-        let start = Start {
-            hard: disk.hard,
-            base: disk.base(),
-            entries: disk.log[disk.base..].to_vec(),
-            applied: store.applied(),
-            configuration: store.configuration().clone(),
-            promised: None,
-            lost_store: None,
-        };
-        let mut member = Member::new(config, start);
+        let mut state = InitialState::new(store.configuration().clone());
+        state.hard_state = disk.hard;
+        state.base = disk.base();
+        state.entries = disk.log[disk.base..].to_vec();
+        state.applied = store.applied();
+        let mut member = Member::new(config, state).expect("the disk is consistent");
         member.handle(Input::Applied { id: store.applied(), facts: store.facts() });
         let store = Arc::new(store);
         let (requests, read, writes, snapshot) = (0, None, VecDeque::new(), Vec::new());
@@ -149,7 +139,9 @@ impl Node {
     pub fn step(&mut self, event: Event) -> Effects {
         match event {
             Event::Receive(envelope) => self.member.handle(Input::Receive(envelope)),
-            Event::Timeout => self.member.handle(Input::Tick(Ticks(1))),
+            Event::Timeout => {
+                (0..TIMEOUT.0).for_each(|_| self.member.handle(Input::Tick(Ticks(1))))
+            }
             Event::Persist => {
                 if let Some(write) = self.writes.pop_front() {
                     self.disk.put(&write, &self.snapshot);
@@ -193,7 +185,11 @@ impl Node {
 
     fn next_request(&mut self) -> RequestId {
         self.requests += 1;
-        RequestId { member: self.config.id, boot: self.config.boot, n: self.requests }
+        RequestId {
+            member: self.config.raft.id,
+            boot: self.config.raft.incarnation,
+            n: self.requests,
+        }
     }
 
     fn request(&mut self, action: Action) {
@@ -235,31 +231,34 @@ impl Node {
         match output {
             raft::Output::Persist(write) => self.writes.push_back(write),
             raft::Output::Send(envelope) => effects.sends.push(envelope),
-            raft::Output::Apply(group) => {
+            raft::Output::Apply(entries) => {
                 let store = Arc::make_mut(&mut self.store);
-                let facts = store.apply(&group.entries).facts;
+                let facts = store.apply(&entries).facts;
                 inputs.push(Input::Applied { id: store.applied(), facts });
             }
-            raft::Output::Snapshot(Order::Capture { outgoing, .. }) => {
+            raft::Output::Snapshot(SnapshotTask::Read { id: outgoing, .. }) => {
                 let snapshot = self.store.applied();
                 let entries = &self.disk.log[..snapshot.index.0 as usize];
                 let (offset, bytes, last) = (0, to_bytes(entries), true);
                 let total = bytes.len() as u64;
                 let chunk = Chunk { snapshot, offset, bytes, last, total };
-                inputs.push(Input::Captured { outgoing, chunk });
+                inputs.push(Input::ChunkRead { id: outgoing, chunk });
             }
-            raft::Output::Snapshot(Order::Keep(ReceivedChunk { incoming, chunk, .. })) => {
+            raft::Output::Snapshot(SnapshotTask::Write { id: incoming, chunk, .. }) => {
                 self.snapshot = from_bytes(&chunk.bytes);
                 let configuration = self.restored().configuration().clone();
-                inputs.push(Input::Kept { incoming, kept: ChunkResult::Whole(configuration) });
+                inputs.push(Input::ChunkWritten {
+                    id: incoming,
+                    outcome: ChunkOutcome::Complete(configuration),
+                });
             }
-            raft::Output::Install(snapshot) => {
+            raft::Output::Snapshot(SnapshotTask::Install(snapshot)) => {
                 let store = self.restored();
                 inputs.push(Input::Applied { id: store.applied(), facts: store.facts() });
                 inputs.push(Input::Installed(snapshot));
                 self.store = Arc::new(store);
             }
-            raft::Output::Snapshot(Order::Release { .. } | Order::Forget(_)) => {}
+            raft::Output::Snapshot(SnapshotTask::Release { .. } | SnapshotTask::Delete(_)) => {}
         }
     }
 
@@ -296,8 +295,10 @@ impl Node {
 impl Durable {
     /// Makes a write durable. Its entries replace the log from their first index onward.
     fn put(&mut self, write: &Write, snapshot: &[Entry]) {
-        self.hard = write.hard;
-        if let Some(discard) = write.discard.filter(|discard| discard.index > self.base().index) {
+        self.hard = write.hard_state;
+        if let Some(discard) =
+            write.compact_through.filter(|discard| discard.index > self.base().index)
+        {
             let base = discard.index.0 as usize;
             if self.log.get(base - 1).is_none_or(|entry| entry.term != discard.term) {
                 // The log restarts after a snapshot, which a restart would install.
@@ -321,17 +322,22 @@ impl Durable {
 /// Encodes entries as the bytes of a chunk, using the format of AppendEntries.
 fn to_bytes(entries: &[Entry]) -> Bytes {
     let (prev, commit, quiet) = (LogId::default(), Index(0), false);
-    let message = Message::Append { prev, entries: entries.to_vec(), commit, quiet };
+    let message = Message::AppendEntries(AppendEntries {
+        prev_log: prev,
+        entries: entries.to_vec(),
+        leader_commit: commit,
+        commit_only: quiet,
+    });
     let term = entries.last().map_or(Term(1), |last| last.term);
     let envelope = Envelope { from: NodeId(1), to: NodeId(1), term, message };
     let mut bytes = Vec::new();
-    envelope.encode(&mut bytes);
+    raft::encode(&envelope, &mut bytes);
     bytes.into()
 }
 
 fn from_bytes(bytes: &[u8]) -> Vec<Entry> {
-    match Envelope::decode(bytes).map(|envelope| envelope.message) {
-        Ok(Message::Append { entries, .. }) => entries,
+    match raft::decode(bytes).map(|envelope| envelope.message) {
+        Ok(Message::AppendEntries(AppendEntries { entries, .. })) => entries,
         other => panic!("no entries: {other:?}"),
     }
 }
@@ -349,9 +355,9 @@ fn receipt(number: u64) -> Receipt {
         let Ok(Found::Log(mut found)) = wal::recover(&disk, layout) else { panic!("no log") };
         let write = |number| Write {
             number,
-            hard: HardState::default(),
+            hard_state: HardState::default(),
             entries: Vec::new(),
-            discard: None,
+            compact_through: None,
         };
         (1..=100).map(|number| found.wal.plan(&[write(number)], &mut plan).synced()).collect()
     });

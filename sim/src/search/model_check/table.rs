@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Entry, Envelope, Message, RoleKind};
+use quorate_core::raft::{Custom, Entry, Envelope, Message, RoleKind};
 use quorate_core::request::requester_of;
 use quorate_core::types::NodeId;
 
@@ -144,7 +144,7 @@ impl StepCache {
     /// Returns the statistics so far.
     pub fn counts(&self) -> Counts {
         let is_snapshot = |(envelope, _): &&(Envelope, MessageSummary)| {
-            matches!(envelope.message, Message::Snapshot { .. })
+            matches!(envelope.message, Message::InstallSnapshot { .. })
         };
         let is_read = |step: &&Result<Step, Violation>| {
             step.as_ref().is_ok_and(|step| step.read_index.is_some())
@@ -330,29 +330,29 @@ impl MessageSummary {
 impl From<&Envelope> for MessageSummary {
     fn from(envelope: &Envelope) -> Self {
         let kind = match envelope.message {
-            Message::RequestPreVote { .. } | Message::PreVote { .. } => Kind::PreVote,
+            Message::PreVote { .. } | Message::PreVoteResponse { .. } => Kind::PreVote,
             // A heartbeat that starts a read round is not resent soon, so it must not be dropped.
-            Message::Heartbeat { round: 0, .. } => Kind::Heartbeat,
-            Message::ReadIndex { .. } => Kind::ForReader,
-            Message::Vote { granted: true } => Kind::ForCandidate,
-            Message::Vote { granted: false } => Kind::RejectedVote,
+            Message::Heartbeat { read_round: 0, .. } => Kind::Heartbeat,
+            Message::ReadIndexResponse { .. } => Kind::ForReader,
+            Message::RequestVoteResponse { vote_granted: true } => Kind::ForCandidate,
+            Message::RequestVoteResponse { vote_granted: false } => Kind::RejectedVote,
             Message::AppendAccepted { .. }
             | Message::AppendRejected { .. }
-            | Message::HeartbeatEcho { .. } => Kind::ForLeader,
+            | Message::HeartbeatResponse { .. } => Kind::ForLeader,
             Message::RequestVote { .. }
-            | Message::Append { .. }
-            | Message::Forward { .. }
-            | Message::Returned { .. }
+            | Message::AppendEntries(_)
+            | Message::Custom(Custom::Forward { .. })
+            | Message::Custom(Custom::Returned { .. })
             | Message::Heartbeat { .. }
-            | Message::AskReadIndex { .. }
-            | Message::AskLeases { .. }
-            | Message::TellLeases { .. }
-            | Message::Snapshot { .. }
-            | Message::SnapshotKept { .. }
-            | Message::SnapshotRefused { .. }
-            | Message::AskState { .. }
-            | Message::State { .. }
-            | Message::StateKept { .. }
+            | Message::ReadIndex { .. }
+            | Message::Custom(Custom::LeaseRequests { .. })
+            | Message::Custom(Custom::LeaseResponses { .. })
+            | Message::InstallSnapshot { .. }
+            | Message::SnapshotAck { .. }
+            | Message::SnapshotRejected { .. }
+            | Message::RecoveryRequest { .. }
+            | Message::RecoveryChunk { .. }
+            | Message::RecoveryAck { .. }
             | Message::TimeoutNow => Kind::Other,
         };
         let index = |node: NodeId| node.0 as usize - 1;

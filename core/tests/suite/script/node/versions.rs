@@ -21,7 +21,7 @@ impl Node {
             let of = words.next()? == "of";
             let peer = words.node().filter(|_| of).ok_or("n1 hears of which node?")?;
             let release = words.next()?;
-            self.handle([Input::Runs(peer, Release::parse(release))]);
+            self.handle([Input::PeerRelease(peer, Release::parse(release))]);
             return Ok(());
         }
         let target = match words.next()? {

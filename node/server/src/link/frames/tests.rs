@@ -1,4 +1,4 @@
-use quorate_core::raft::Message;
+use quorate_core::raft::{self, Custom, Message};
 use quorate_core::types::{NodeId, Term};
 
 use super::*;
@@ -9,10 +9,10 @@ const OLD: Framing = Framing(FRAGMENTS - 1);
 fn sample() -> (Vec<Vec<u8>>, Vec<u8>) {
     let (mut envelopes, mut stream) = (Vec::new(), Vec::new());
     for n in [0, 1, 127, 300, 9000, 70_000] {
-        let message = Message::Forward { command: vec![7; n].into() };
+        let message = Message::Custom(Custom::Forward { command: vec![7; n].into() });
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(3), message };
         let mut encoded = Vec::new();
-        envelope.encode(&mut encoded);
+        raft::encode(&envelope, &mut encoded);
         assert_eq!(OLD.put(&envelope, &mut stream), encoded.len());
         envelopes.push(encoded);
     }
@@ -113,7 +113,7 @@ fn control_frames_interleave_with_envelopes() {
 #[tokio::test]
 async fn large_buffer_is_freed_when_empty() {
     for size in [MAX_IDLE_BUFFER, MAX_IDLE_BUFFER * 3 / 2, 4 * MAX_IDLE_BUFFER] {
-        let message = Message::Forward { command: vec![7; size].into() };
+        let message = Message::Custom(Custom::Forward { command: vec![7; size].into() });
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(3), message };
         let mut stream = Vec::new();
         OLD.put(&envelope, &mut stream);

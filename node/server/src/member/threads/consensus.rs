@@ -25,7 +25,7 @@ use quorate_core::diagnosis::Observer;
 use quorate_core::limits::Load;
 use quorate_core::member::{Batcher, Consensus, Input, Round, Urgency, Wait};
 use quorate_core::raft::RoleKind;
-use quorate_core::snap::Order;
+use quorate_core::snap::SnapshotTask;
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Write;
 
@@ -53,7 +53,7 @@ pub struct Downstream {
     /// The apply thread.
     pub apply: ApplyHandle,
     /// The snapshot thread.
-    pub orders: Arc<Inbox<Order>>,
+    pub orders: Arc<Inbox<SnapshotTask>>,
 }
 
 /// Runs the core's `Consensus` and dispatches its outputs. One thread at a time uses it.

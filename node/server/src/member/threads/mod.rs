@@ -28,8 +28,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 
 use quorate_common::version;
-use quorate_core::member::{Config as MemberConfig, Consensus, FORWARDS, Input};
-use quorate_core::raft::{RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::member::{Config as MemberConfig, Consensus, Input};
 use quorate_core::snap::SnapshotFiles;
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::startup::{self, Started};
@@ -64,9 +63,6 @@ use crate::supervisor::spawn;
 
 /// The number of batches that may be queued for the storage thread before apply blocks.
 const MAX_QUEUED_BATCHES: usize = 1;
-
-/// How often the leader checkpoints the remaining TTL of long leases (LE-14).
-const LEASE_CHECKPOINT: Ticks = Ticks::from_millis(300_000);
 
 /// Stops the threads when dropped: each finishes the work that the previous one has left. The
 /// supervisor joins them.
@@ -117,7 +113,7 @@ impl Threads {
             MemberParts { directory, waiters, status, members, auth, space, store, lacks_store };
         let member = Arc::new(Member::new(&settings, config, parts));
         member.inbox.push_all(member.waiters.catch_up().into_iter().collect());
-        member.inbox.push(Input::Runs(identity.member, Some(version::RELEASE)));
+        member.inbox.push(Input::PeerRelease(identity.member, Some(version::RELEASE)));
         let hub = HubThread::new(hub, Arc::clone(&member));
         let wal = recovered.wal;
         let parts = Parts {
@@ -247,20 +243,12 @@ impl Parts {
 
 fn settings(config: &Config, state: &DurableState, boot: u64) -> MemberConfig {
     let Identity { cluster, member } = state.started.wal.identity;
-    MemberConfig {
-        id: member,
-        cluster,
-        boot,
-        heartbeat: config.heartbeat,
-        election: config.election,
-        discard_batch: config.snapshot_count,
-        lease_checkpoint: LEASE_CHECKPOINT,
-        kept_tail: config.catchup_entries,
-        window: WINDOW_BYTES,
-        retention: RETENTION_BYTES,
-        forwards: FORWARDS,
-        seed: random_id(),
-    }
+    let mut settings = MemberConfig::new(cluster, member, boot, random_id());
+    settings.raft.heartbeat_interval = config.heartbeat;
+    settings.raft.election_timeout = config.election;
+    settings.raft.limits.compaction_batch = config.snapshot_count;
+    settings.raft.limits.trailing_entries = config.catchup_entries;
+    settings
 }
 
 /// Returns a random nonzero ID. With 64 bits, collisions are negligible.

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::api::diagnosispb::WarningCause;
-use quorate_core::snap::{Order, OutgoingId, ReceivedChunk};
+use quorate_core::snap::{Chunk, IncomingId, OutgoingId, SnapshotTask};
 use quorate_core::snapshotter::{SnapshotRejection, Snapshotter};
 use quorate_core::store::{Store, Values};
 use quorate_core::types::{LogId, NodeId};
@@ -57,7 +57,7 @@ pub struct SnapshotThread {
     /// The files of incoming snapshots.
     pub disk: Disk,
     /// The tasks from consensus.
-    pub tasks: Arc<Inbox<Order>>,
+    pub tasks: Arc<Inbox<SnapshotTask>>,
     pub member: Arc<Member>,
     /// The peer links, for their snapshot metrics.
     pub peers: Arc<Peers>,
@@ -87,10 +87,10 @@ impl SnapshotThread {
         }
     }
 
-    fn handle(&mut self, task: &Order) {
+    fn handle(&mut self, task: &SnapshotTask) {
         let mut ops = Vec::new();
         match task {
-            Order::Capture { outgoing, to, offset } => {
+            SnapshotTask::Read { id: outgoing, to, offset } => {
                 if *offset == 0 {
                     tracing::info!(%outgoing, %to, "a member needs a snapshot");
                     self.outgoing.insert(*outgoing, Instant::now());
@@ -98,7 +98,7 @@ impl SnapshotThread {
                 }
                 self.capture(*outgoing, *offset);
             }
-            Order::Release { outgoing, to, arrived } => {
+            SnapshotTask::Release { id: outgoing, to, delivered: arrived } => {
                 let end = if *arrived { "was delivered" } else { "transfer was aborted" };
                 tracing::info!(%outgoing, %to, "the snapshot {end}");
                 if let Some(begin) = self.outgoing.remove(outgoing) {
@@ -106,8 +106,9 @@ impl SnapshotThread {
                 }
                 self.snapshots.lock().release(*outgoing);
             }
-            Order::Keep(piece) => self.store_chunk(piece),
-            Order::Forget(snapshot) => {
+            SnapshotTask::Write { id, from, chunk } => self.store_chunk(*id, *from, chunk),
+            SnapshotTask::Install(_) => unreachable!("the apply thread installs a snapshot"),
+            SnapshotTask::Delete(snapshot) => {
                 if self.incoming.as_ref().is_some_and(|open| open.snapshot == *snapshot) {
                     self.end_incoming(false);
                 }
@@ -131,32 +132,32 @@ impl SnapshotThread {
         }
     }
 
-    fn store_chunk(&mut self, piece: &ReceivedChunk) {
+    fn store_chunk(&mut self, id: IncomingId, from: NodeId, chunk: &Chunk) {
         let begin = Instant::now();
-        let (from, snapshot) = (piece.from, piece.chunk.snapshot);
-        if piece.chunk.offset == 0 {
+        let snapshot = chunk.snapshot;
+        if chunk.offset == 0 {
             self.end_incoming(false);
             self.incoming = Some(Incoming { from, snapshot, begin, write_time: Duration::ZERO });
             self.count_received(from, |received| received.open_snapshots.inc());
-            self.member.snapshot_progress.begin(from, piece.chunk.total);
+            self.member.snapshot_progress.begin(from, chunk.total);
         }
         let mut ops = Vec::new();
-        let space = self.member.space.space_for_snapshot(&piece.chunk);
-        let (pending, rejection) = self.snapshots.lock().keep(piece, space, &mut ops);
+        let space = self.member.space.space_for_snapshot(chunk);
+        let (pending, rejection) = self.snapshots.lock().keep(id, chunk, space, &mut ops);
         self.execute(&ops);
         if let Some(incoming) = &mut self.incoming {
             incoming.write_time += begin.elapsed();
             // This skips the chunks that were in flight after a rejected one.
-            log(piece, rejection.as_ref(), &self.member);
+            log(from, chunk, rejection.as_ref(), &self.member);
         }
         let progress = &self.member.snapshot_progress;
-        progress.advance(piece.chunk.end());
+        progress.advance(chunk.end());
         match rejection {
             Some(_) => drop(progress.end()),
-            None if piece.chunk.last => progress.begin_install(),
+            None if chunk.last => progress.begin_install(),
             None => {}
         }
-        if piece.chunk.last || rejection.is_some() {
+        if chunk.last || rejection.is_some() {
             self.end_incoming(rejection.is_none());
         }
         self.member.inbox.push(pending.done());
@@ -202,19 +203,15 @@ impl SnapshotThread {
 
 /// Logs a completed or rejected snapshot. This needs no rate limit, because the sender backs off
 /// after a rejection.
-fn log(
-    ReceivedChunk { from, chunk, .. }: &ReceivedChunk,
-    rejection: Option<&SnapshotRejection>,
-    member: &Member,
-) {
+fn log(from: NodeId, chunk: &Chunk, rejection: Option<&SnapshotRejection>, member: &Member) {
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
     match rejection {
         Some(reason) => {
             let is_for_space = chunk.offset == 0 && matches!(reason, SnapshotRejection::NoRoom(_));
             let pause = member.space.describe_pause().filter(|_| is_for_space);
             let reason = pause.unwrap_or_else(|| reason.to_string());
-            member.view.warnings.record(WarningCause::RejectedSnapshot, Some(*from));
-            tracing::error!(%from, name = member.names.get(*from), "rejected {chunk}: {reason}");
+            member.view.warnings.record(WarningCause::RejectedSnapshot, Some(from));
+            tracing::error!(%from, name = member.names.get(from), "rejected {chunk}: {reason}");
         }
         None => {
             member.view.warnings.clear(WarningCause::RejectedSnapshot);

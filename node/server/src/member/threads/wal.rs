@@ -42,7 +42,7 @@ impl WalThread {
         while self.writes.take(&mut batch, None, WakeOn::ANY) == InboxState::Open {
             self.collect_preallocated(&batch);
             let unsynced = self.wal.plan(&batch, &mut plan);
-            let discarded = batch.drain(..).rev().find_map(|write| write.discard);
+            let discarded = batch.drain(..).rev().find_map(|write| write.compact_through);
             let removals = plan.split_off(unsynced.operations());
             for op in plan.drain(..) {
                 self.execute(&op);

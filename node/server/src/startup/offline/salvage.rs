@@ -94,7 +94,7 @@ fn read_intact(data: &DataDir) -> Result<Option<Salvage>, String> {
         Markers::read(&files).and_then(|it| it.check_owner(&files, owner.cluster)).map_err(text)?;
     }
     match wal::recover(&disk, LAYOUT) {
-        Ok(Found::Log(wal)) if wal.promised.is_none() => {
+        Ok(Found::Log(wal)) if wal.lost_through.is_none() => {
             Ok(Keyspace::read(&mut files, &wal).ok().map(|keyspace| Salvage {
                 store: replayed(keyspace.store, &wal),
                 losses: Vec::new(),

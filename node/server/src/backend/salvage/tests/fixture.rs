@@ -212,7 +212,10 @@ impl Fixture {
         self.writes += 1;
         let (hard, mut ops) = (HardState { term: self.term, vote: None }, Vec::new());
         let entries = std::mem::take(&mut self.pending);
-        let _ = self.wal.plan(&[Write { number: self.writes, hard, entries, discard }], &mut ops);
+        let _ = self.wal.plan(
+            &[Write { number: self.writes, hard_state: hard, entries, compact_through: discard }],
+            &mut ops,
+        );
         ops.iter().for_each(|op| self.disk.execute(op).unwrap());
     }
 
