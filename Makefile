@@ -193,7 +193,7 @@ coverage: ## Run many seeds, and list the lines of the core that none has reache
 	@sim/coverage.sh $(if $(filter-out file,$(origin SEEDS)),$(SEEDS),1..10001)
 
 fuzz: ## Fuzz the parsers (TARGET=name SECONDS=120 INPUT=file)
-	@TIME="$(SECONDS)" sim/reached/fuzz.sh
+	@TIME="$(SECONDS)" sim/fuzz/fuzz.sh
 
 # In the debug build, which counts allocations. With QUORATE=program SIMULATOR=program nothing is built.
 counts: ## Check allocations, system calls, messages and instructions per operation (RECORD=1 updates the bounds)

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 WORK=$(mktemp -d)
 trap 'rm -rf "$WORK"' EXIT
-cp --parents -r Makefile node/scripts sim/reached/fuzz.sh "$WORK"
+cp --parents -r Makefile node/scripts sim/fuzz/fuzz.sh "$WORK"
 cd "$WORK"
 
 stand_in() {

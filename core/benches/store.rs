@@ -140,7 +140,7 @@ fn main() {
     let mut steps = Vec::new();
     while store.has_pending_compaction() {
         let start = Instant::now();
-        black_box(store.sweep(1000));
+        black_box(store.remove_compacted(1000));
         steps.push(start.elapsed());
     }
     report("removal after compaction, per change", steps, 1000);

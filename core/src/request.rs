@@ -27,7 +27,7 @@ use crate::api::wire::command::Action;
 use crate::api::wire::{
     AuthCommand, Caller, Command, Configuration, MemberChange, Publish, member_change, v2_change,
 };
-use crate::api::{Refusal, Response, Unavailable};
+use crate::api::{RequestError, Response, Unavailable};
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId, Seconds};
@@ -119,7 +119,7 @@ pub enum RequestOutcome {
     /// The store is recent enough for the linearizable read.
     Readable,
     /// The result of the applied command.
-    Applied(Result<Response, Refusal>),
+    Applied(Result<Response, RequestError>),
     /// The granted and remaining TTL of the lease, or `None` if it does not exist.
     Lease(Option<LeaseLife>),
     /// The request failed on this member. Unless the error documents otherwise, it may still take
@@ -151,7 +151,7 @@ pub fn command(
     action: Action,
     floor: Seconds,
     limits: RequestLimits,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     command_at(origin, action, floor, limits, FeatureLevel::BASE)
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn command_at(
     floor: Seconds,
     limits: RequestLimits,
     level: FeatureLevel,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     match action {
         Action::LeaseGrant(grant) => lease_grant(origin, grant, floor, limits.bytes),
         Action::Publish(publish) => {
@@ -175,7 +175,7 @@ pub(crate) fn command_at(
 
 /// Checks a put and encodes it as the command of `id`. `limit` is the maximum length of the encoded
 /// command in bytes.
-pub fn put(id: impl Into<Origin>, put: PutRequest, limit: usize) -> Result<Request, Refusal> {
+pub fn put(id: impl Into<Origin>, put: PutRequest, limit: usize) -> Result<Request, RequestError> {
     propose(id, Action::Put(put), RequestLimits::of_bytes(limit))
 }
 
@@ -184,7 +184,7 @@ pub fn delete_range(
     id: impl Into<Origin>,
     delete: DeleteRangeRequest,
     limit: usize,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     propose(id, Action::DeleteRange(delete), RequestLimits::of_bytes(limit))
 }
 
@@ -196,7 +196,7 @@ pub fn lease_grant(
     mut grant: LeaseGrantRequest,
     floor: Seconds,
     limit: usize,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     let origin = id.into();
     if grant.id == 0 {
         grant.id = fresh_lease(origin.id).0;
@@ -210,7 +210,7 @@ pub fn lease_revoke(
     id: impl Into<Origin>,
     revoke: LeaseRevokeRequest,
     limit: usize,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     propose(id, Action::LeaseRevoke(revoke), RequestLimits::of_bytes(limit))
 }
 
@@ -224,7 +224,7 @@ fn fresh_lease(id: RequestId) -> LeaseId {
 
 /// Checks a transaction and encodes it as the command of `id`. One that only reads does not need
 /// the log ([`txn_kind`]).
-pub fn txn(id: impl Into<Origin>, txn: TxnRequest, limit: usize) -> Result<Request, Refusal> {
+pub fn txn(id: impl Into<Origin>, txn: TxnRequest, limit: usize) -> Result<Request, RequestError> {
     propose(id, Action::Txn(txn), RequestLimits::of_bytes(limit))
 }
 
@@ -233,7 +233,7 @@ pub fn compact(
     id: impl Into<Origin>,
     compaction: CompactionRequest,
     limit: usize,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     propose(id, Action::Compact(compaction), RequestLimits::of_bytes(limit))
 }
 
@@ -246,27 +246,27 @@ pub fn bootstrap_command(members: Vec<etcdserverpb::Member>) -> Bytes {
 }
 
 /// Validates a range request. Checks that depend on the store happen during the read.
-pub fn check_range(range: &RangeRequest) -> Result<(), Refusal> {
+pub fn check_range(range: &RangeRequest) -> Result<(), RequestError> {
     if range.key.is_empty() {
-        return Err(Refusal::EmptyKey);
+        return Err(RequestError::EmptyKey);
     }
     if SortOrder::try_from(range.sort_order).is_err()
         || SortTarget::try_from(range.sort_target).is_err()
     {
-        return Err(Refusal::InvalidSortOption);
+        return Err(RequestError::InvalidSortOption);
     }
     Ok(())
 }
 
 /// Validates a RangeStream request, which must be in key order and have no revision filters.
-pub fn check_streamed_range(range: &RangeRequest) -> Result<(), Refusal> {
+pub fn check_streamed_range(range: &RangeRequest) -> Result<(), RequestError> {
     check_range(range)?;
     // A sort target without a direction means ascending (KV-14).
     if range.sort_target() != SortTarget::Key || range.sort_order() == SortOrder::Descend {
-        return Err(Refusal::StreamSorted);
+        return Err(RequestError::StreamSorted);
     }
     if has_revision_filters(range) {
-        return Err(Refusal::StreamFiltered);
+        return Err(RequestError::StreamFiltered);
     }
     Ok(())
 }
@@ -281,15 +281,15 @@ pub fn has_revision_filters(range: &RangeRequest) -> bool {
 
 /// Checks the conditions that every command must meet. They are enforced on client requests and
 /// forwarded commands, and asserted at apply time.
-pub fn check(action: &Action) -> Result<(), Refusal> {
+pub fn check(action: &Action) -> Result<(), RequestError> {
     check_within(action, usize::MAX, FeatureLevel::LATEST)
 }
 
 /// Like `check`, with a limit on transaction operations and a feature level.
-fn check_within(action: &Action, txn_ops: usize, level: FeatureLevel) -> Result<(), Refusal> {
+fn check_within(action: &Action, txn_ops: usize, level: FeatureLevel) -> Result<(), RequestError> {
     match action {
         Action::Put(put) => check_put(put),
-        Action::DeleteRange(delete) if delete.key.is_empty() => Err(Refusal::EmptyKey),
+        Action::DeleteRange(delete) if delete.key.is_empty() => Err(RequestError::EmptyKey),
         Action::LeaseGrant(grant) => check_grant(grant),
         Action::Txn(txn) => check_txn_at(txn, txn_ops, level),
         Action::Auth(command) => check_auth(command),
@@ -311,7 +311,7 @@ fn check_within(action: &Action, txn_ops: usize, level: FeatureLevel) -> Result<
         {
             Ok(())
         }
-        Action::V2Change(_) => Err(Refusal::EmptyKey),
+        Action::V2Change(_) => Err(RequestError::EmptyKey),
     }
 }
 
@@ -329,29 +329,29 @@ fn is_too_long(action: &Action) -> bool {
     }) if member.encoded_len() > MAX_MEMBER_BYTES)
 }
 
-fn check_put(put: &PutRequest) -> Result<(), Refusal> {
+fn check_put(put: &PutRequest) -> Result<(), RequestError> {
     if put.key.is_empty() {
-        return Err(Refusal::EmptyKey);
+        return Err(RequestError::EmptyKey);
     }
     if put.ignore_value && !put.value.is_empty() {
-        return Err(Refusal::ValueProvided);
+        return Err(RequestError::ValueProvided);
     }
     if put.ignore_lease && put.lease != 0 {
-        return Err(Refusal::LeaseProvided);
+        return Err(RequestError::LeaseProvided);
     }
     Ok(())
 }
 
-fn check_grant(grant: &LeaseGrantRequest) -> Result<(), Refusal> {
+fn check_grant(grant: &LeaseGrantRequest) -> Result<(), RequestError> {
     if Seconds(grant.ttl) > MAX_TTL {
-        return Err(Refusal::LeaseTtlTooLarge);
+        return Err(RequestError::LeaseTtlTooLarge);
     }
     Ok(())
 }
 
 /// Checks that no plaintext password or unhashed token enters the log. Client errors are detected
 /// at apply time, because the permission check must come first.
-fn check_auth(command: &AuthCommand) -> Result<(), Refusal> {
+fn check_auth(command: &AuthCommand) -> Result<(), RequestError> {
     let is_valid = match &command.change {
         Some(Change::UserAdd(add)) => add.password.is_empty(),
         Some(Change::UserChangePassword(change)) => change.password.is_empty(),
@@ -369,20 +369,20 @@ fn check_auth(command: &AuthCommand) -> Result<(), Refusal> {
         ) => true,
         None => false,
     };
-    if is_valid { Ok(()) } else { Err(Refusal::InvalidAuthManagement) }
+    if is_valid { Ok(()) } else { Err(RequestError::InvalidAuthManagement) }
 }
 
 /// Checks that an added or updated member has peer URLs. Their syntax is validated where the
 /// request is received.
-fn check_member(change: &MemberChange) -> Result<(), Refusal> {
+fn check_member(change: &MemberChange) -> Result<(), RequestError> {
     match &change.change {
         Some(member_change::Change::Add(member) | member_change::Change::Update(member))
             if member.peer_ur_ls.is_empty() =>
         {
-            Err(Refusal::InvalidMemberUrls)
+            Err(RequestError::InvalidMemberUrls)
         }
         Some(_) => Ok(()),
-        None => Err(Refusal::MemberNotFound),
+        None => Err(RequestError::MemberNotFound),
     }
 }
 
@@ -435,7 +435,7 @@ fn propose(
     origin: impl Into<Origin>,
     action: Action,
     limits: RequestLimits,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     propose_at(origin.into(), action, limits, FeatureLevel::BASE)
 }
 
@@ -444,14 +444,14 @@ fn propose_at(
     action: Action,
     limits: RequestLimits,
     level: FeatureLevel,
-) -> Result<Request, Refusal> {
+) -> Result<Request, RequestError> {
     assert!(id.n > 0, "request numbers count from 1");
     assert!(id.member.0 > 0 && id.boot > 0, "a zero field is left out on the wire: {id}");
     check_within(&action, limits.txn_ops, level)?;
     let RequestId { member, boot, n } = id;
     let command = Command { member: member.0, boot, n, caller, action: Some(action) };
     if command.encoded_len() > limits.bytes || command.action.as_ref().is_some_and(is_too_long) {
-        return Err(Refusal::TooLarge);
+        return Err(RequestError::TooLarge);
     }
     Ok(Request::Propose(Bytes::from(command.encode_to_vec())))
 }

@@ -195,7 +195,7 @@ pub struct MemberState {
     /// It has caught up since it started (`member/ready.rs`).
     pub ready: bool,
     /// It knows a leader.
-    pub led: bool,
+    pub has_leader: bool,
     /// Another member is known to run release 0.1.0, which can never get past an unknown log entry.
     pub outdated: bool,
     /// It is a learner.
@@ -239,7 +239,7 @@ impl Call {
     /// like any other until the member is ready, and is rejected only if there is no leader then.
     #[must_use]
     pub fn admission(&self, state: MemberState) -> Admission {
-        let MemberState { ready, led, outdated, learner, versions } = state;
+        let MemberState { ready, has_leader, outdated, learner, versions } = state;
         match self.caller {
             Caller::System if outdated && self.request.needs_newer_release() => {
                 Admission::Refuse(Unavailable::OldMember)
@@ -254,7 +254,7 @@ impl Call {
                 Admission::Enter
             }
             Caller::Client { .. } if !ready => Admission::Wait,
-            Caller::Client { needs_leader: true, .. } if !led => {
+            Caller::Client { needs_leader: true, .. } if !has_leader => {
                 Admission::Refuse(Unavailable::NoLeader)
             }
             Caller::Client { .. } if outdated && self.request.needs_newer_release() => {

@@ -18,7 +18,7 @@ use alloc::format;
 use alloc::string::String;
 use core::fmt;
 
-use crate::api::{Refusal, Unavailable, wire};
+use crate::api::{RequestError, Unavailable, wire};
 use crate::types::NodeId;
 
 /// An etcd release, such as 3.6.
@@ -102,11 +102,11 @@ impl ClusterVersion {
     pub const FIRST: Self = Self { release: Release::FIRST, target: None };
 
     /// Checks whether a downgrade to `target` may start.
-    pub fn check_target(&self, target: Release) -> Result<(), Refusal> {
+    pub fn check_target(&self, target: Release) -> Result<(), RequestError> {
         if Some(target) != self.release.previous() {
-            return Err(Refusal::InvalidTarget);
+            return Err(RequestError::InvalidTarget);
         }
-        if self.target.is_some() { Err(Refusal::DowngradeRuns) } else { Ok(()) }
+        if self.target.is_some() { Err(RequestError::DowngradeRuns) } else { Ok(()) }
     }
 
     /// Returns the version that results when the members run these releases.
@@ -278,10 +278,10 @@ mod tests {
         let busy = ClusterVersion { target: Some(release(6)), ..idle };
         assert_eq!(idle.check_target(release(6)), Ok(()));
         for minor in [5, 7, 8] {
-            assert_eq!(idle.check_target(release(minor)), Err(Refusal::InvalidTarget));
-            assert_eq!(busy.check_target(release(minor)), Err(Refusal::InvalidTarget));
+            assert_eq!(idle.check_target(release(minor)), Err(RequestError::InvalidTarget));
+            assert_eq!(busy.check_target(release(minor)), Err(RequestError::InvalidTarget));
         }
-        assert_eq!(busy.check_target(release(6)), Err(Refusal::DowngradeRuns));
+        assert_eq!(busy.check_target(release(6)), Err(RequestError::DowngradeRuns));
     }
 
     #[test]

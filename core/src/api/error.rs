@@ -1,6 +1,6 @@
 //! Errors returned to clients.
 //!
-//! There are two kinds, which must not be confused. A `Refusal` is part of the replicated result:
+//! There are two kinds, which must not be confused. A `RequestError` is part of the replicated result:
 //! it is the same on every member, and the request had no effect. `Unavailable` is transient and
 //! local to one member. Unless the variant documents otherwise, the request may still take effect.
 //!
@@ -63,7 +63,7 @@ impl Code {
 /// The discriminants must never change, because they feed the store's rolling hash
 /// (`store/apply.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum RequestError {
     /// A key of length zero.
     EmptyKey = 101,
     /// `ignore_value` or `ignore_lease` on a key that does not exist.
@@ -210,12 +210,12 @@ pub enum Unavailable {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
     /// A deterministic rejection. The request had no effect.
-    Refused(Refusal),
+    Refused(RequestError),
     /// A transient error local to this member.
     Unavailable(Unavailable),
 }
 
-impl Refusal {
+impl RequestError {
     /// Returns the gRPC code and message.
     #[must_use]
     pub const fn status(self) -> (Code, &'static str) {
@@ -405,8 +405,8 @@ impl Failure {
     }
 }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
+impl From<RequestError> for Failure {
+    fn from(refusal: RequestError) -> Self {
         Self::Refused(refusal)
     }
 }
@@ -417,7 +417,7 @@ impl From<Unavailable> for Failure {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.status().1)
     }

@@ -12,13 +12,13 @@ mod subject;
 mod timeout;
 mod v2;
 
-pub use error::{Code, Failure, Refusal, Unavailable};
+pub use error::{Code, Failure, RequestError, Unavailable};
 pub use method::{METHODS, Method, Right};
 pub use range::KeyRange;
 pub use response::{Header, Response, field_len, short_header};
 pub use subject::{Credentials, Login, Subject, TokenId};
 pub use timeout::read_timeout;
-pub use v2::{V2Answer, V2Reason, V2Refusal, v2_path};
+pub use v2::{V2Error, V2Reason, V2Response, v2_path};
 
 /// The etcd v3 API.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]

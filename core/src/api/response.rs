@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use prost::encoding::encoded_len_varint;
 
-use crate::api::V2Answer;
+use crate::api::V2Response;
 use crate::api::etcdserverpb::{
     AlarmResponse, CompactionResponse, DeleteRangeResponse, DowngradeResponse, LeaseGrantResponse,
     LeaseRevokeResponse, Member, PutResponse, ResponseHeader, TxnResponse,
@@ -52,7 +52,7 @@ pub enum Response {
         members: Vec<Member>,
     },
     /// The result of a v2 write.
-    V2(Box<V2Answer>),
+    V2(Box<V2Response>),
     /// The empty result of an internal entry (configuration, publish).
     Done,
 }

@@ -8,14 +8,14 @@ use crate::api::wire::V2Event;
 
 /// The response to a v2 request.
 #[derive(Clone, PartialEq, Debug)]
-pub struct V2Answer {
+pub struct V2Response {
     /// The index of the last change that the response reflects.
     pub index: u64,
     /// The event, or `None` if the watched event has not happened yet.
-    pub outcome: Result<Option<V2Event>, V2Refusal>,
+    pub outcome: Result<Option<V2Event>, V2Error>,
 }
 
-impl V2Answer {
+impl V2Response {
     /// Returns the index at which a watch that started at `since` resumes. A `since` of 0 means the
     /// next change. Advancing lets the history drop the events that were already scanned.
     #[must_use]
@@ -29,7 +29,7 @@ impl V2Answer {
 
 /// A v2 API error.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct V2Refusal {
+pub struct V2Error {
     /// The reason.
     pub reason: V2Reason,
     /// The subject of the error, usually a key.
@@ -57,8 +57,8 @@ impl V2Reason {
         self as u16
     }
 
-    pub(crate) fn with_cause(self, cause: impl Into<String>) -> V2Refusal {
-        V2Refusal { reason: self, cause: cause.into() }
+    pub(crate) fn with_cause(self, cause: impl Into<String>) -> V2Error {
+        V2Error { reason: self, cause: cause.into() }
     }
 }
 

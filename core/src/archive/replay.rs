@@ -100,7 +100,7 @@ impl<'a> Replay<'a> {
                 self.mark = item.0;
                 return Ok(Progress::Applied);
             }
-            self.sweep();
+            self.remove_compacted();
             if let Some(&(segment, until)) = self.planned.front().filter(|it| it.0.start() < next) {
                 self.planned.pop_front();
                 let is_usable = self.enqueue(segment, until, objects)?;
@@ -121,8 +121,8 @@ impl<'a> Replay<'a> {
     }
 
     /// Removes the compacted history.
-    pub fn sweep(&mut self) {
-        while self.store.sweep(SWEEP_BUDGET).left == Left::More {}
+    pub fn remove_compacted(&mut self) {
+        while self.store.remove_compacted(SWEEP_BUDGET).left == Left::More {}
     }
 
     /// Reads the entries that follow the current state. Returns whether the segment is usable.

@@ -57,7 +57,7 @@ impl<'a, S: Source> Restorer<'a, S> {
         let mut history = self.history().map_err(RestoreError::Source)?;
         let Found { mut replay, warnings, disagreement, .. } =
             find(&mut history, target).map_err(RestoreError::Source)??;
-        replay.sweep();
+        replay.remove_compacted();
         let Replay { store, generation, mark, .. } = replay;
         Ok(Restored { store, generation, mark, warnings, disagreement })
     }

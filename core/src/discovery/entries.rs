@@ -38,7 +38,7 @@ pub enum RegistrationStatus {
 
 /// A permanent discovery error.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum DiscoveryError {
     /// The cluster size is not set.
     NoSize,
     /// The cluster size is invalid.
@@ -72,11 +72,11 @@ impl Entry {
 }
 
 /// Parses and validates the cluster size.
-pub fn parse_size(text: Option<&str>) -> Result<usize, Refusal> {
-    let text = text.ok_or(Refusal::NoSize)?;
+pub fn parse_size(text: Option<&str>) -> Result<usize, DiscoveryError> {
+    let text = text.ok_or(DiscoveryError::NoSize)?;
     let size = text.trim().parse().ok();
     size.filter(|size| (1..=MAX_MEMBERS).contains(size))
-        .ok_or_else(|| Refusal::BadSize(text.chars().take(40).collect()))
+        .ok_or_else(|| DiscoveryError::BadSize(text.chars().take(40).collect()))
 }
 
 /// Returns the status of `own` in a cluster of `size` members.
@@ -84,7 +84,7 @@ pub fn registration_status(
     mut entries: Vec<Entry>,
     own: &Entry,
     size: usize,
-) -> Result<RegistrationStatus, Refusal> {
+) -> Result<RegistrationStatus, DiscoveryError> {
     // As in etcd, malformed entries are ignored.
     entries.retain(|entry| entry.value.contains('='));
     entries.sort_by(|a, b| (a.created, &a.id).cmp(&(b.created, &b.id)));
@@ -94,10 +94,10 @@ pub fn registration_status(
     if let Some(found) = found
         && found.parts() != own.parts()
     {
-        return Err(Refusal::OtherValue(found.value.clone()));
+        return Err(DiscoveryError::OtherValue(found.value.clone()));
     }
     if found.is_none() && entries.len() == size {
-        return Err(Refusal::Full(values()));
+        return Err(DiscoveryError::Full(values()));
     }
     // Check before registering, so that a duplicate name does not occupy a slot.
     let candidate = found.is_none().then_some(own);
@@ -109,22 +109,22 @@ pub fn registration_status(
     })
 }
 
-fn check_names<'a>(entries: impl Iterator<Item = &'a Entry>) -> Result<(), Refusal> {
+fn check_names<'a>(entries: impl Iterator<Item = &'a Entry>) -> Result<(), DiscoveryError> {
     let mut seen: Vec<(&str, &Entry)> = Vec::new();
     for entry in entries {
         let Some(name) = entry.name() else {
-            return Err(Refusal::SeveralMembers(entry.value.clone()));
+            return Err(DiscoveryError::SeveralMembers(entry.value.clone()));
         };
         if let Some((_, other)) = seen.iter().find(|(taken, _)| *taken == name) {
             let both = [other.value.clone(), entry.value.clone()];
-            return Err(Refusal::SameName(name.to_string(), both));
+            return Err(DiscoveryError::SameName(name.to_string(), both));
         }
         seen.push((name, entry));
     }
     Ok(())
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for DiscoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoSize => f.write_str("the cluster size is not set"),

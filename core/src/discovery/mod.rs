@@ -20,7 +20,7 @@ mod entries;
 mod records;
 mod registry;
 
-pub use self::entries::{Entry, MAX_MEMBERS, Refusal};
+pub use self::entries::{DiscoveryError, Entry, MAX_MEMBERS};
 pub use self::records::{Address, Mismatch, initial_members, own_index};
 pub use self::registry::{
     Input, Output, PAUSES, Registration, RegistryRequest, RegistryResponse, WAIT,

@@ -19,7 +19,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::entries::{self, Entry, Refusal, RegistrationStatus};
+use super::entries::{self, DiscoveryError, Entry, RegistrationStatus};
 use crate::types::Ticks;
 
 /// The initial and maximum backoff after a failed request. The backoff doubles with each failure.
@@ -81,7 +81,7 @@ pub enum Output {
     /// Discovery succeeded with the values of all initial members. This is the last output.
     Found(Vec<String>),
     /// Discovery failed. This is the last output.
-    Refused(Refusal),
+    Refused(DiscoveryError),
 }
 
 /// The state machine for registry-based discovery.
@@ -172,7 +172,7 @@ impl Registration {
     ) {
         match (request, response) {
             (_, RegistryResponse::Refused(reason)) => {
-                self.finish(Err(Refusal::Refused(reason)), out);
+                self.finish(Err(DiscoveryError::Refused(reason)), out);
             }
             (_, RegistryResponse::Failed(reason)) => self.back_off(reason, out),
             (RegistryRequest::Size, RegistryResponse::Size(text)) => {
@@ -245,7 +245,7 @@ impl Registration {
         out.push(Output::Trouble(reason, pause));
     }
 
-    fn finish(&mut self, result: Result<Vec<String>, Refusal>, out: &mut Vec<Output>) {
+    fn finish(&mut self, result: Result<Vec<String>, DiscoveryError>, out: &mut Vec<Output>) {
         self.stage = Stage::Done;
         out.push(result.map_or_else(Output::Refused, Output::Found));
     }

@@ -41,7 +41,7 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::v3electionpb::{CampaignRequest, CampaignResponse, LeaderKey};
 use crate::api::v3lockpb::{LockRequest, LockResponse};
-use crate::api::{Failure as CallFailure, Refusal, Response as Applied, Unavailable};
+use crate::api::{Failure as CallFailure, RequestError, Response as Applied, Unavailable};
 use crate::router::{self, Request};
 use crate::types::LeaseId;
 
@@ -149,7 +149,7 @@ impl Contender {
             (Stage::Grant, Ok(response)) => self.on_lease_granted(response),
             (Stage::Enter, Ok(response)) => self.on_entered(keys::txn(response)),
             (Stage::Check, Ok(response)) => self.on_checked(keys::txn(response)),
-            (Stage::Enter, Err(CallFailure::Refused(Refusal::LeaseNotFound)))
+            (Stage::Enter, Err(CallFailure::Refused(RequestError::LeaseNotFound)))
                 if self.position.is_some() =>
             {
                 self.stage = Stage::Respond(Err(self.expired()));

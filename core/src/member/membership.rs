@@ -239,10 +239,10 @@ impl Member {
         if let Some(Action::MemberChange(change)) = &mut command.action {
             let ids = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(|node| node.0).collect();
             // A paused member may be unable to catch up, so a quorum must not come to depend on it.
-            change.heard =
+            change.active =
                 ids(&mut followers::active(self.raft.node())
                     .filter(|id| !self.disks.is_paused(*id)));
-            change.in_step = ids(&mut followers::promotable(self.raft.node()));
+            change.promotable = ids(&mut followers::promotable(self.raft.node()));
         }
         Bytes::from(command.encode_to_vec())
     }

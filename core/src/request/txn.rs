@@ -21,7 +21,7 @@ use core::ops::Bound;
 use super::{check_put, check_range};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{RequestOp, TxnRequest};
-use crate::api::{KeyRange, Refusal};
+use crate::api::{KeyRange, RequestError};
 use crate::feature::FeatureLevel;
 
 /// etcd's default for `max-txn-ops`.
@@ -59,12 +59,16 @@ pub fn txn_kind(txn: &TxnRequest) -> TxnKind {
 /// Validates a transaction, allowing `max_ops` compares and as many operations per branch. Checks
 /// that depend on the store happen at apply time. Every release can apply a transaction that
 /// passes.
-pub fn check_txn(txn: &TxnRequest, max_ops: usize) -> Result<(), Refusal> {
+pub fn check_txn(txn: &TxnRequest, max_ops: usize) -> Result<(), RequestError> {
     check_txn_at(txn, max_ops, FeatureLevel::BASE)
 }
 
 /// Like [`check_txn`], for members that all support `level`.
-pub fn check_txn_at(txn: &TxnRequest, max_ops: usize, level: FeatureLevel) -> Result<(), Refusal> {
+pub fn check_txn_at(
+    txn: &TxnRequest,
+    max_ops: usize,
+    level: FeatureLevel,
+) -> Result<(), RequestError> {
     check_parts(txn, max_ops, MAX_TXN_DEPTH)?;
     let repeats = level >= FeatureLevel::REPEATED_KEYS;
     Touched::by_branch(&txn.success, repeats)?;
@@ -90,11 +94,11 @@ pub(crate) fn may_repeat_keys(txn: &TxnRequest) -> bool {
     })
 }
 
-fn check_parts(txn: &TxnRequest, max_ops: usize, depth: usize) -> Result<(), Refusal> {
+fn check_parts(txn: &TxnRequest, max_ops: usize, depth: usize) -> Result<(), RequestError> {
     let used = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-    let left = max_ops.checked_sub(used).ok_or(Refusal::TooManyOps)?;
+    let left = max_ops.checked_sub(used).ok_or(RequestError::TooManyOps)?;
     if txn.compare.iter().any(|compare| compare.key.is_empty()) {
-        return Err(Refusal::EmptyKey);
+        return Err(RequestError::EmptyKey);
     }
     for operation in txn.success.iter().chain(&txn.failure) {
         check_operation(operation, left, depth)?;
@@ -102,17 +106,23 @@ fn check_parts(txn: &TxnRequest, max_ops: usize, depth: usize) -> Result<(), Ref
     Ok(())
 }
 
-fn check_operation(operation: &RequestOp, max_ops: usize, depth: usize) -> Result<(), Refusal> {
+fn check_operation(
+    operation: &RequestOp,
+    max_ops: usize,
+    depth: usize,
+) -> Result<(), RequestError> {
     match &operation.request {
         Some(Op::RequestRange(range)) => check_range(range),
         Some(Op::RequestPut(put)) => check_put(put),
-        Some(Op::RequestDeleteRange(delete)) if delete.key.is_empty() => Err(Refusal::EmptyKey),
+        Some(Op::RequestDeleteRange(delete)) if delete.key.is_empty() => {
+            Err(RequestError::EmptyKey)
+        }
         Some(Op::RequestDeleteRange(_)) => Ok(()),
         Some(Op::RequestTxn(nested)) => {
-            let depth = depth.checked_sub(1).ok_or(Refusal::TooManyOps)?;
+            let depth = depth.checked_sub(1).ok_or(RequestError::TooManyOps)?;
             check_parts(nested, max_ops, depth)
         }
-        None => Err(Refusal::KeyNotFound), // etcd's error for an unset operation.
+        None => Err(RequestError::KeyNotFound), // etcd's error for an unset operation.
     }
 }
 
@@ -130,14 +140,14 @@ struct Touched<'a> {
 impl<'a> Touched<'a> {
     /// Collects the keys of a branch, and fails if its operations conflict. `repeats` enables
     /// TX-17.
-    fn by_branch(branch: &'a [RequestOp], repeats: bool) -> Result<Self, Refusal> {
+    fn by_branch(branch: &'a [RequestOp], repeats: bool) -> Result<Self, RequestError> {
         let (mut all, mut direct_puts) = (Self::default(), BTreeSet::new());
         for operation in branch {
             let touched = Self::by_operation(operation, repeats)?;
             let is_nested = matches!(operation.request, Some(Op::RequestTxn(_)));
             let protected = if repeats && is_nested { &direct_puts } else { &all.puts };
             if all.forbids_puts_of(&touched) || touched.deletes.cover_any(protected) {
-                return Err(Refusal::DuplicateKey);
+                return Err(RequestError::DuplicateKey);
             }
             if repeats && !is_nested {
                 direct_puts.extend(&touched.puts);
@@ -147,7 +157,7 @@ impl<'a> Touched<'a> {
         Ok(all)
     }
 
-    fn by_operation(operation: &'a RequestOp, repeats: bool) -> Result<Self, Refusal> {
+    fn by_operation(operation: &'a RequestOp, repeats: bool) -> Result<Self, RequestError> {
         let mut touched = Self::default();
         match &operation.request {
             Some(Op::RequestRange(_)) | None => {}

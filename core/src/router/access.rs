@@ -8,7 +8,7 @@
 //! denies a call only based on state at least as recent as the call.
 
 use super::Caller;
-use crate::api::{Credentials, Login, Method, Refusal, Subject, TokenId};
+use crate::api::{Credentials, Login, Method, RequestError, Subject, TokenId};
 use crate::store::{Store, Target};
 
 /// The authorization state of one call.
@@ -93,7 +93,7 @@ impl Access {
         store: &Store,
         lookup_token: impl FnOnce(&TokenId) -> Option<Login>,
         (method, target): (Method, Target<'_>),
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, RequestError> {
         self.identify(lookup_token);
         match store.permit(&self.subject, method, target) {
             Ok(()) => {

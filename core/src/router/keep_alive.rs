@@ -34,7 +34,7 @@ pub struct KeepAliveLimits {
 
 impl KeepAliveLimits {
     /// The production limits.
-    pub const REAL: Self = Self { asked: 256, leases: 65_536 };
+    pub const DEFAULT: Self = Self { asked: 256, leases: 65_536 };
 }
 
 /// The state of one keep-alive stream.

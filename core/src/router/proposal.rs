@@ -14,7 +14,7 @@ use crate::types::NodeId;
 /// The limit on the values that one command stores again with `ignore_value`. They stay in memory
 /// until the backend has them. It is below the member's limit on pending bytes, so any call can
 /// run.
-const MAX_KEPT_BYTES: u64 = WaitLimits::REAL.bytes as u64 / 2;
+const MAX_KEPT_BYTES: u64 = WaitLimits::DEFAULT.bytes as u64 / 2;
 
 #[derive(Debug)]
 pub(super) struct Proposal {

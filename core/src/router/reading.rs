@@ -17,7 +17,9 @@ use crate::api::etcdserverpb::{
     TxnRequest,
 };
 use crate::api::wire::command::Action;
-use crate::api::{Method, Refusal, Response as Applied, Subject, Unavailable, short_header, wire};
+use crate::api::{
+    Method, RequestError, Response as Applied, Subject, Unavailable, short_header, wire,
+};
 use crate::member::View;
 use crate::store::{
     Cursor, HashCursor, HashStep, InParts, KvHash, Step, Store, StreamCursor, StreamStep, Target,
@@ -134,12 +136,12 @@ impl ReadOp {
         view: impl FnOnce() -> View,
         page_size: usize,
         values: &mut Values,
-    ) -> Result<Option<Stage>, Refusal> {
+    ) -> Result<Option<Stage>, RequestError> {
         let has_started = matches!(self, Self::Range(_, Some(_)) | Self::Stream(_, Some(_)))
             && self.can_restart();
         match self.read(store, subject, view, page_size, values) {
             // A snapshot has replaced the store. Nothing has been sent yet, so start over (KV-10).
-            Err(Refusal::Compacted) if has_started => Ok(None),
+            Err(RequestError::Compacted) if has_started => Ok(None),
             read => read,
         }
     }
@@ -151,7 +153,7 @@ impl ReadOp {
         view: impl FnOnce() -> View,
         page_size: usize,
         values: &mut Values,
-    ) -> Result<Option<Stage>, Refusal> {
+    ) -> Result<Option<Stage>, RequestError> {
         let (header, keyspace) = (short_header(store.revision()), store.keyspace());
         Ok(Some(Stage::Done(match self {
             Self::Range(range, cursor) => {
@@ -252,12 +254,13 @@ fn save_cursor<T>(cursor: &mut Option<T>, next: T) -> Option<Stage> {
 fn downgrade(
     store: &Store,
     request: &DowngradeRequest,
-) -> Result<Option<wire::Downgrade>, Refusal> {
-    let action = DowngradeAction::try_from(request.action).map_err(|_| Refusal::UnknownMethod)?;
+) -> Result<Option<wire::Downgrade>, RequestError> {
+    let action =
+        DowngradeAction::try_from(request.action).map_err(|_| RequestError::UnknownMethod)?;
     if action == DowngradeAction::Cancel {
         return Ok(store.version().target.map(|_| wire::Downgrade { target: None }));
     }
-    let target = Release::parse(&request.version).ok_or(Refusal::WrongTargetFormat)?;
+    let target = Release::parse(&request.version).ok_or(RequestError::WrongTargetFormat)?;
     store.version().check_target(target)?;
     let begins = action == DowngradeAction::Enable;
     Ok(begins.then(|| wire::Downgrade { target: Some(target.into()) }))

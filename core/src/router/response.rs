@@ -8,7 +8,7 @@ use crate::api::etcdserverpb::{
     LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse, MemberListResponse,
     ResponseHeader, StatusResponse,
 };
-use crate::api::{Header, Login, Response as Applied, Subject, V2Answer};
+use crate::api::{Header, Login, Response as Applied, Subject, V2Response};
 use crate::store::{Found, FoundTxn};
 
 /// The successful result of a call.
@@ -55,7 +55,7 @@ pub enum Response {
     /// The permissions of a role.
     Role(AuthRoleGetResponse),
     /// The result of a v2 read or watch poll.
-    V2(Box<V2Answer>),
+    V2(Box<V2Response>),
 }
 
 impl Response {

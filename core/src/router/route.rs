@@ -30,7 +30,7 @@ use super::stage::Stage;
 use super::{Call, Limits, Response, WriteCapacity};
 use crate::api::etcdserverpb::{AlarmMember, AlarmType, LeaseKeepAliveResponse};
 use crate::api::wire::command::Action;
-use crate::api::{Failure, Login, Refusal, TokenId, Unavailable, short_header};
+use crate::api::{Failure, Login, RequestError, TokenId, Unavailable, short_header};
 use crate::feature::ReportedLevels;
 use crate::member::View;
 use crate::request::{self, Origin, Request as ConsensusRequest, RequestLimits, RequestOutcome};
@@ -67,7 +67,7 @@ impl Route {
     ///
     /// `auth_enabled` is this member's view of whether auth is enabled. If that is stale, commands
     /// are rejected at apply time.
-    pub fn new(call: Call, auth_enabled: bool, limits: &Limits) -> Result<Self, Refusal> {
+    pub fn new(call: Call, auth_enabled: bool, limits: &Limits) -> Result<Self, RequestError> {
         Ok(Self {
             stage: Stage::of(call.request, limits.requests)?,
             access: Access::new(call.caller, auth_enabled),
@@ -152,7 +152,7 @@ impl Route {
         id: RequestId,
         capacity: WriteCapacity,
         limits: &Limits,
-    ) -> Result<ConsensusRequest, Refusal> {
+    ) -> Result<ConsensusRequest, RequestError> {
         if self.access.needs_read_index() {
             return Ok(ConsensusRequest::Read);
         }
@@ -184,11 +184,11 @@ impl Route {
         id: RequestId,
         capacity: WriteCapacity,
         limits: &Limits,
-    ) -> Result<ConsensusRequest, Refusal> {
+    ) -> Result<ConsensusRequest, RequestError> {
         let is_system = self.access.is_system();
         if !is_system && !proposal.fits(capacity) {
             if capacity.skips_alarm() {
-                return Err(Refusal::NoSpace);
+                return Err(RequestError::NoSpace);
             }
             self.stage = Stage::NoSpace;
             let alarm = AlarmMember { member_id: id.member.0, alarm: AlarmType::Nospace.into() };
@@ -196,7 +196,7 @@ impl Route {
             return request::command(id.into(), action, limits.lease_floor, RequestLimits::LARGEST);
         }
         if proposal.is_too_large() {
-            return Err(Refusal::TooLarge);
+            return Err(RequestError::TooLarge);
         }
         self.stage = Stage::Proposed(LogIn::of(&proposal.action));
         let origin = Origin { id, caller: self.access.subject().caller() };
@@ -207,7 +207,7 @@ impl Route {
     /// Handles the result from consensus. Panics if its kind does not match the request.
     pub fn on_outcome(&mut self, outcome: RequestOutcome) -> Result<(), Failure> {
         if matches!(self.stage, Stage::NoSpace) {
-            return Err(Refusal::NoSpace.into()); // Whether or not the alarm is raised.
+            return Err(RequestError::NoSpace.into()); // Whether or not the alarm is raised.
         }
         if self.access.needs_read_index() && matches!(outcome, RequestOutcome::Readable) {
             self.access.confirm(); // The stage repeats its permission check.
@@ -216,9 +216,10 @@ impl Route {
         self.stage = match (self.stage.take(), outcome) {
             (_, RequestOutcome::Failed(error)) => return Err(error.into()),
             // The password was changed since it was checked.
-            (Stage::Proposed(Some(log_in)), RequestOutcome::Applied(Err(Refusal::OldToken))) => {
-                Stage::ReadIndex(ReadOp::Password(log_in))
-            }
+            (
+                Stage::Proposed(Some(log_in)),
+                RequestOutcome::Applied(Err(RequestError::OldToken)),
+            ) => Stage::ReadIndex(ReadOp::Password(log_in)),
             (Stage::Proposed(_), RequestOutcome::Applied(result)) => {
                 Stage::Done(Response::Applied(result?))
             }
@@ -257,7 +258,7 @@ impl Route {
         view: impl Fn() -> View,
         limits: &Limits,
         reserve: impl FnOnce(usize) -> bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         if matches!(self.stage, Stage::SoleVoterRead(_)) && !self.skip_read_index(store, &view()) {
             return Ok(());
         }
@@ -302,7 +303,7 @@ impl Route {
         &mut self,
         store: &Store,
         lookup_token: impl FnOnce(&TokenId) -> Option<Login>,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, RequestError> {
         // Apply checks a command again, but each page of a read has only this check.
         if matches!(self.stage, Stage::Propose(_)) && self.access.is_permitted() {
             return Ok(true);
@@ -340,10 +341,10 @@ impl Route {
     }
 
     /// Handles the result of the password check.
-    pub fn verified(&mut self, is_correct: bool) -> Result<(), Refusal> {
+    pub fn verified(&mut self, is_correct: bool) -> Result<(), RequestError> {
         match self.stage.take() {
             Stage::Verify(log_in, Some(_)) if is_correct => self.stage = log_in.into_next_stage(),
-            Stage::Verify(..) => return Err(Refusal::AuthFailed),
+            Stage::Verify(..) => return Err(RequestError::AuthFailed),
             stage => panic!("{stage:?} needs no password"),
         }
         Ok(())

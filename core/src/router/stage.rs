@@ -9,7 +9,7 @@ use super::reading::ReadOp;
 use super::{Request, Response};
 use crate::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use crate::api::wire::command::Action;
-use crate::api::{Method, Refusal, wire};
+use crate::api::{Method, RequestError, wire};
 use crate::request::{
     RequestLimits, TxnKind, check_range, check_streamed_range, check_txn, txn_kind,
 };
@@ -48,7 +48,7 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    pub fn of(request: Request, limits: RequestLimits) -> Result<Self, Refusal> {
+    pub fn of(request: Request, limits: RequestLimits) -> Result<Self, RequestError> {
         Ok(match request {
             Request::Range(range) => {
                 check_range(&range)?;

@@ -33,7 +33,7 @@ pub struct WaitLimits {
 
 impl WaitLimits {
     /// The production limits.
-    pub const REAL: Self = Self { calls: 65_536, bytes: 512 << 20 };
+    pub const DEFAULT: Self = Self { calls: 65_536, bytes: 512 << 20 };
 }
 
 /// The waiting calls of one member process.

@@ -22,8 +22,8 @@ use alloc::vec::Vec;
 use super::handshake::{Evidence, Hello, Weight};
 use super::standing::RejectedLeader;
 use super::{
-    Deferral, Input, Introduction, JoinReply, Newcomer, Output, PeerProcesses, Refusal, Rejection,
-    Roster, Standing, Start, Started, Status, Verdict, force, members,
+    Deferral, Input, Introduction, JoinReply, Newcomer, Output, PeerProcesses, RejectReason,
+    Rejection, Roster, Standing, Start, Started, Status, Verdict, force, members,
 };
 use crate::link::TimeoutScale;
 use crate::quorum::majority;
@@ -55,9 +55,9 @@ pub enum HandshakeError {
     /// One of the two is still joining or listening.
     NotJoined,
     /// The peer is stale.
-    PeerStale(Refusal),
+    PeerStale(RejectReason),
     /// This member is stale, and is now [`AdmissionState::Rejected`].
-    Stale(Refusal),
+    Stale(RejectReason),
     /// The peer objects to this member, but may itself be from an earlier cluster with the same IDs,
     /// or from another point in time than the members that serve.
     Disputed,
@@ -261,7 +261,7 @@ impl Admission {
     }
 
     /// Records a peer that has accepted a join request. If this fails, the response is ignored.
-    pub fn on_join_response(&mut self, from: &Introduction) -> Result<(), Refusal> {
+    pub fn on_join_response(&mut self, from: &Introduction) -> Result<(), RejectReason> {
         self.roster.meet(from, Status::default()).map(drop)
     }
 
@@ -301,7 +301,7 @@ impl Admission {
         let is_rejecting = matches!(outcome, Err(HandshakeError::PeerStale(_)));
         if is_rejecting && self.rejected_leader.has_outvoted(&ours, theirs) {
             self.on_divergence(peer);
-            return Err(HandshakeError::Stale(Refusal::Copy));
+            return Err(HandshakeError::Stale(RejectReason::Copy));
         }
         if let Err(HandshakeError::Stale(reason)) = outcome {
             self.reject(Rejection::new(peer, reason));
@@ -323,7 +323,7 @@ impl Admission {
 
     /// Handles a rejection by a peer on an older release. It sends no evidence, so the member exits
     /// without recording the rejection, unless it leads others.
-    pub fn on_refusal(&mut self, by: NodeId, reason: Refusal) {
+    pub fn on_refusal(&mut self, by: NodeId, reason: RejectReason) {
         if self.standing.is_none_or(|standing| standing.leadership.is_none()) {
             self.state = AdmissionState::Rejected(Rejection::new(by, reason));
         }
@@ -332,7 +332,7 @@ impl Admission {
     /// Rejects this directory, because its Raft log contradicts that of `leader`.
     #[doc(hidden)]
     pub fn on_divergence(&mut self, leader: NodeId) {
-        self.reject(Rejection { has_diverged: true, ..Rejection::new(leader, Refusal::Copy) });
+        self.reject(Rejection { has_diverged: true, ..Rejection::new(leader, RejectReason::Copy) });
     }
 
     fn screen(&self, from: &Introduction, processes: &mut PeerProcesses) -> Result<(), Deferral> {
@@ -396,7 +396,7 @@ impl Admission {
 
     /// Each side has equal evidence against the other. A member yields only to a majority, and only
     /// if no peer has accepted it since it started.
-    fn dispute(&mut self, peer: NodeId, reason: Refusal) -> HandshakeError {
+    fn dispute(&mut self, peer: NodeId, reason: RejectReason) -> HandshakeError {
         let Some(objectors) = &mut self.objectors else { return HandshakeError::Disputed };
         objectors.extend(self.members.get(&peer));
         if objectors.len() >= majority(self.members.len()) {
@@ -412,7 +412,7 @@ impl Admission {
         let is_related = theirs.to.cluster == self.identity.cluster
             || (is_bootstrapping && theirs.to.member == self.identity.member);
         if is_related && theirs.from.member != ours.from.member && theirs.has_outgrown(ours) {
-            return HandshakeError::Stale(Refusal::Replaced);
+            return HandshakeError::Stale(RejectReason::Replaced);
         }
         HandshakeError::WrongRecipient
     }

@@ -15,7 +15,7 @@
 
 use alloc::collections::BTreeSet;
 
-use super::{Introduction, Known, Refusal, Standing, Status};
+use super::{Introduction, Known, RejectReason, Standing, Status};
 use crate::types::NodeId;
 use crate::wal::Identity;
 
@@ -59,7 +59,7 @@ pub struct Evidence {
 /// Evidence that a member must not take part.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Objection {
-    pub reason: Refusal,
+    pub reason: RejectReason,
     pub weight: Weight,
 }
 
@@ -92,9 +92,9 @@ impl Hello {
         let removed = removed || is_cut_off;
         let status = Status { promised: true, published, removed, ..Status::default() };
         let reason = match other.from.check(known, status) {
-            Err(Refusal::Copy) if self.serves_with(other) => return None,
+            Err(RejectReason::Copy) if self.serves_with(other) => return None,
             Err(reason) => reason,
-            Ok(()) if self.has_outgrown(other) => Refusal::Copy,
+            Ok(()) if self.has_outgrown(other) => RejectReason::Copy,
             Ok(()) => return None,
         };
         // A member that was forced in an earlier cluster with the same IDs has no authority here.
@@ -102,7 +102,7 @@ impl Hello {
             && (other.evidence.known.is_none() || other.knows_directory_of(self));
         let weight = if is_cut_off && is_same_cluster {
             Weight::Forced
-        } else if reason == Refusal::Copy {
+        } else if reason == RejectReason::Copy {
             Weight::LaterState
         } else {
             Weight::Ordinary

@@ -21,7 +21,7 @@ use core::fmt::Write;
 
 use bytes::Bytes;
 
-use super::{Earlier, Incarnation, Known, Refusal, Rejection, Roster, Start};
+use super::{Earlier, Incarnation, Known, RejectReason, Rejection, Roster, Start};
 use crate::types::NodeId;
 use crate::wal::{FileOp, ReadDisk};
 
@@ -124,7 +124,7 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
             "overruled" => _ = overruled.insert(NodeId(parse_hex(words.next()?)?)),
             "rejected" => {
                 let by = NodeId(parse_hex(words.next()?)?);
-                let reason = Refusal::from_name(words.next()?)?;
+                let reason = RejectReason::from_name(words.next()?)?;
                 let has_diverged = words.any(|word| word == DIVERGED);
                 rejection = Some(Rejection { by, reason, has_diverged });
             }

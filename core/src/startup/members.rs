@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use prost::Message;
 
 use super::report::{ErrorKind, StartError};
-use super::{Refusal, Rejection};
+use super::{RejectReason, Rejection};
 use crate::api::etcdserverpb::Member;
 use crate::api::wire::Command;
 use crate::api::wire::command::Action;
@@ -44,7 +44,7 @@ pub(super) fn recorded(store: &Store, wal: &Recovered) -> Result<Vec<Member>, St
         return Ok(known);
     }
     if store.has_removed(own) {
-        return Err(StartError::rejected(own, Rejection::new(own, Refusal::Removed)));
+        return Err(StartError::rejected(own, Rejection::new(own, RejectReason::Removed)));
     }
     let mut members = last_list(store.clone(), &wal.entries, own);
     if find(&known, own).is_some() {

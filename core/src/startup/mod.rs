@@ -71,7 +71,7 @@ pub use peer_processes::{Deferral, PeerProcesses};
 pub use planner::{Options, Planner, Started, Step};
 pub use recovery::{check_consistency, start};
 pub use report::{ErrorKind, Notice, StartError};
-pub use roster::{Earlier, Introduction, Known, LogLost, Refusal, Rejection, Roster, Status};
+pub use roster::{Earlier, Introduction, Known, LogLost, RejectReason, Rejection, Roster, Status};
 pub use search::{RunningCluster, Search, SearchStep};
 pub(crate) use standing::PROOF_TIMEOUTS;
 #[doc(hidden)]

@@ -15,7 +15,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::{Known, Refusal};
+use super::{Known, RejectReason};
 use crate::link::TimeoutScale;
 use crate::quorum::majority;
 use crate::types::{NodeId, Ticks};
@@ -81,7 +81,7 @@ pub enum JoinReply {
         joined: bool,
     },
     /// The peer rejects this directory.
-    Refused(Refusal),
+    Refused(RejectReason),
     /// The peer's release does not support join requests.
     CannotTell,
 }
@@ -101,14 +101,14 @@ pub enum Verdict {
     /// The member joins. Persist that before it votes or acknowledges entries.
     Join,
     /// The member is rejected, because it has participated with other data.
-    Refuse(Refusal),
+    Refuse(RejectReason),
 }
 
 impl JoinReply {
     /// Builds a reply from the result of [`Roster::meet`](super::Roster::meet), and whether the
     /// responding member has `joined`.
     #[must_use]
-    pub fn new(result: Result<Known, Refusal>, joined: bool) -> Self {
+    pub fn new(result: Result<Known, RejectReason>, joined: bool) -> Self {
         match result {
             Ok(known) => Self::Remembered { founder: known.founder, joined },
             Err(reason) => Self::Refused(reason),
@@ -238,7 +238,7 @@ impl Newcomer {
             // The cluster exists, so only a quorum without this member can admit it.
             let rejections = self.rejections().count();
             let hopeless = rejections > 0 && peers - rejections < quorum;
-            return hopeless.then_some(Verdict::Refuse(Refusal::Replaced));
+            return hopeless.then_some(Verdict::Refuse(RejectReason::Replaced));
         }
         let bootstrapping =
             count(|reply| matches!(reply, JoinReply::Remembered { founder: true, .. }));
@@ -247,7 +247,7 @@ impl Newcomer {
         (bootstrapping + 1 >= quorum && tried_all && all_support_join).then_some(Verdict::Join)
     }
 
-    fn rejections(&self) -> impl Iterator<Item = Refusal> + '_ {
+    fn rejections(&self) -> impl Iterator<Item = RejectReason> + '_ {
         self.peers.values().filter_map(|peer| match peer.reply {
             Some(JoinReply::Refused(reason)) => Some(reason),
             Some(JoinReply::Remembered { .. } | JoinReply::CannotTell) | None => None,

@@ -39,7 +39,7 @@ pub struct Rejection {
     /// The member that has the evidence.
     pub by: NodeId,
     /// What the evidence shows.
-    pub reason: Refusal,
+    pub reason: RejectReason,
     /// Whether the evidence is a Raft log that contradicts this member's.
     pub(super) has_diverged: bool,
 }
@@ -87,7 +87,7 @@ pub struct Status {
 
 /// Why a member must not take part with a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Refusal {
+pub enum RejectReason {
     /// The member has sent a join request from another directory, and may have joined with it.
     Seen,
     /// Its member took part with another directory.
@@ -103,7 +103,7 @@ pub enum Refusal {
 pub struct LogLost;
 
 impl Rejection {
-    pub(super) fn new(by: NodeId, reason: Refusal) -> Self {
+    pub(super) fn new(by: NodeId, reason: RejectReason) -> Self {
         Self { by, reason, has_diverged: false }
     }
 
@@ -179,7 +179,11 @@ impl Roster {
 
     /// Checks and records a peer's introduction. Any change must be durable before the response is
     /// sent.
-    pub fn meet(&mut self, introduction: &Introduction, status: Status) -> Result<Known, Refusal> {
+    pub fn meet(
+        &mut self,
+        introduction: &Introduction,
+        status: Status,
+    ) -> Result<Known, RejectReason> {
         let known = self.others.get(&introduction.member).copied();
         introduction.check(known, status)?;
         let Introduction { start, joined, .. } = *introduction;
@@ -197,19 +201,19 @@ impl Roster {
 
 impl Introduction {
     /// Compares the introduction with what a peer has recorded about its member.
-    pub(super) fn check(&self, known: Option<Known>, status: Status) -> Result<(), Refusal> {
+    pub(super) fn check(&self, known: Option<Known>, status: Status) -> Result<(), RejectReason> {
         match known {
-            _ if status.removed => Err(Refusal::Removed),
-            None if status.published && !self.joined => Err(Refusal::Replaced),
+            _ if status.removed => Err(RejectReason::Removed),
+            None if status.published && !self.joined => Err(RejectReason::Replaced),
             Some(known) if self.has_directory_of(known) => {
                 if self.descends_from(known.start) {
                     Ok(())
                 } else {
-                    Err(Refusal::Copy)
+                    Err(RejectReason::Copy)
                 }
             }
-            Some(known) if known.joined => Err(Refusal::Replaced),
-            Some(_) if !self.joined => Err(Refusal::Seen),
+            Some(known) if known.joined => Err(RejectReason::Replaced),
+            Some(_) if !self.joined => Err(RejectReason::Seen),
             Some(_) | None => Ok(()),
         }
     }
@@ -251,7 +255,7 @@ impl Earlier {
     }
 }
 
-impl Refusal {
+impl RejectReason {
     /// Returns the name used in the identity file and in the handshake.
     #[must_use]
     pub const fn name(self) -> &'static str {

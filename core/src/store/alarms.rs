@@ -21,7 +21,7 @@ use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use crate::api::wire::command::Action;
 use crate::api::wire::v2_change;
-use crate::api::{Refusal, Response};
+use crate::api::{RequestError, Response};
 use crate::request::cost;
 use crate::types::NodeId;
 
@@ -76,14 +76,14 @@ impl Alarms {
     }
 
     /// Returns the error for a command that an active alarm blocks.
-    pub fn rejection(&self, action: &Action) -> Option<Refusal> {
+    pub fn rejection(&self, action: &Action) -> Option<RequestError> {
         let is_raised = |kind: AlarmType| self.0.iter().any(|alarm| alarm.kind == kind as i32);
         if self.0.is_empty() {
             None
         } else if is_raised(AlarmType::Corrupt) && changes_data(action) {
-            Some(Refusal::Corrupt)
+            Some(RequestError::Corrupt)
         } else {
-            (is_raised(AlarmType::Nospace) && cost(action) > 0).then_some(Refusal::NoSpace)
+            (is_raised(AlarmType::Nospace) && cost(action) > 0).then_some(RequestError::NoSpace)
         }
     }
 

@@ -34,7 +34,7 @@ use super::{OmittedPairs, OmittedPrevious, Store};
 use crate::api::etcdserverpb::{LeaseRevokeRequest, PutRequest};
 use crate::api::wire::command::Action;
 use crate::api::wire::{Caller, Command, LeaseEnd};
-use crate::api::{Refusal, Response, Subject, Unavailable};
+use crate::api::{RequestError, Response, Subject, Unavailable};
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::request::{RequestOutcome, check, requester};
@@ -94,7 +94,7 @@ impl Store {
     /// a cluster yet. The applied index advances only if the state changes.
     ///
     /// Returns whether the state changed, or an error if the action could not have been proposed.
-    pub fn import(&mut self, action: Action) -> Result<bool, Refusal> {
+    pub fn import(&mut self, action: Action) -> Result<bool, RequestError> {
         check(&action)?;
         let (applied, compacted) = (self.applied, self.compact_revision());
         let alarms = self.check_alarms(&action).is_err().then(|| mem::take(&mut self.alarms));
@@ -184,7 +184,7 @@ impl Store {
         self.keyspace.commit();
         self.applied = started.entry;
         self.account(started, &effects.rows[rows..], outcome.as_ref());
-        let succeeded = !matches!(&outcome, Some(Err(error)) if *error != Refusal::Compacted);
+        let succeeded = !matches!(&outcome, Some(Err(error)) if *error != RequestError::Compacted);
         let keys = effects.events.len() - events;
         if keys > 0 && started.operation == Some(Operation::LeaseRevoke) {
             effects.released.push(keys);
@@ -203,7 +203,7 @@ impl Store {
     }
 
     /// Checks permissions against the auth state at this log position (AU-7).
-    fn permit_command(&self, caller: Option<&Caller>, action: &Action) -> Result<(), Refusal> {
+    fn permit_command(&self, caller: Option<&Caller>, action: &Action) -> Result<(), RequestError> {
         if !self.auth.is_enabled() {
             return Ok(());
         }
@@ -212,7 +212,7 @@ impl Store {
     }
 
     /// Fails if an active alarm blocks the command.
-    fn check_alarms(&self, action: &Action) -> Result<(), Refusal> {
+    fn check_alarms(&self, action: &Action) -> Result<(), RequestError> {
         self.alarms.rejection(action).map_or(Ok(()), Err)
     }
 
@@ -221,7 +221,7 @@ impl Store {
         action: Action,
         (index, id): (Index, Option<RequestId>),
         effects: &mut Effects,
-    ) -> Result<Task, Refusal> {
+    ) -> Result<Task, RequestError> {
         let out = &mut Recorder { effects, revision: self.revision(), tally: &mut self.tally };
         let outcome = match action {
             Action::Put(put) => return self.writer().check_put(&put).map(|()| Task::Put(put)),

@@ -23,7 +23,7 @@ use super::effects::Outcome;
 use super::mvcc::{KvHash, Left, MAX_SPILL_BYTES, Removed, Spill, Stored};
 use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::{CompactionRequest, CompactionResponse};
-use crate::api::{Refusal, Response};
+use crate::api::{RequestError, Response};
 
 /// The result of a step of removal.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,12 +44,12 @@ impl Store {
     /// responds (KV-26): the new compact revision, or the current one if the request failed as
     /// already compacted.
     pub(super) fn awaited_removal(&self, outcome: &Outcome) -> Option<i64> {
-        let waits = *outcome != Err(Refusal::FutureRevision);
+        let waits = *outcome != Err(RequestError::FutureRevision);
         self.keyspace.removal().compacted().filter(|_| waits)
     }
 
     /// Hashes up to `budget` records of the history that the last compaction discards (KV-39).
-    /// Returns whether more remain. Call it until then before [`Store::sweep`], or the hash is lost.
+    /// Returns whether more remain. Call it until then before [`Store::remove_compacted`], or the hash is lost.
     pub fn hash_compaction(&mut self, budget: usize) -> bool {
         self.keyspace.hash_compaction(budget)
     }
@@ -62,15 +62,15 @@ impl Store {
 
     /// Removes a part of the compacted history: visits at most `budget` changes, and removes at
     /// most two for each. The rows go to the image like those of an entry.
-    pub fn sweep(&mut self, budget: usize) -> Swept {
+    pub fn remove_compacted(&mut self, budget: usize) -> Swept {
         self.remove_history(budget, None)
     }
 
-    /// Like [`Store::sweep`], but retains the records of slow readers instead of waiting for them,
+    /// Like [`Store::remove_compacted`], but retains the records of slow readers instead of waiting for them,
     /// if the `usable` disk space allows that. Run the spill before the rows go to the image, and
     /// keep calling this while [`Store::retained_bytes`] is not zero.
     #[doc(hidden)]
-    pub fn sweep_retaining(&mut self, budget: usize, usable: u64) -> (Swept, Spill) {
+    pub fn remove_or_retain_compacted(&mut self, budget: usize, usable: u64) -> (Swept, Spill) {
         let mut spill = self.keyspace.release_retained(budget);
         let retains = usable >= MAX_SPILL_BYTES as u64 && self.keyspace.can_retain();
         (self.remove_history(budget, retains.then_some(&mut spill)), spill)
@@ -86,7 +86,7 @@ impl Store {
 
     fn remove_history(&mut self, budget: usize, spill: Option<&mut Spill>) -> Swept {
         assert!(budget > 0, "a step needs a budget");
-        let (removed, left) = self.keyspace.sweep(budget, spill);
+        let (removed, left) = self.keyspace.remove_compacted(budget, spill);
         let mut rows = Vec::with_capacity(removed.len());
         for Removed { at, stored, .. } in removed {
             let key = RowKey::Record(at, stored.kind()).encode();

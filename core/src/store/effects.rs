@@ -9,7 +9,7 @@ use super::mvcc::Written;
 use super::rows::{Row, Tally};
 use crate::api::etcdserverpb::ResponseHeader;
 use crate::api::wire::V2Action;
-use crate::api::{Login, Refusal, Response, TokenId, short_header};
+use crate::api::{Login, RequestError, Response, TokenId, short_header};
 use crate::request::RequestOutcome;
 use crate::types::{LeaseId, NodeId, RequestId, Seconds};
 use crate::version::ClusterVersion;
@@ -38,7 +38,7 @@ pub struct Effects {
     /// Whether the members or the voters changed.
     pub members: bool,
     /// The results of learner promotions.
-    pub promotions: Vec<Result<(), Refusal>>,
+    pub promotions: Vec<Result<(), RequestError>>,
     /// Whether the version of the cluster changed, or a downgrade began or ended.
     pub version: bool,
     /// Each v2 operation, and whether it succeeded.
@@ -70,7 +70,7 @@ pub enum Fact {
 }
 
 /// The result of a command.
-pub(super) type Outcome = Result<Response, Refusal>;
+pub(super) type Outcome = Result<Response, RequestError>;
 
 impl Effects {
     /// Adds a response. That of a physical compaction is deferred until the history up to

@@ -14,7 +14,7 @@ use super::effects::{Outcome, Recorder};
 use crate::api::etcdserverpb::{Member, ResponseHeader};
 use crate::api::wire::member_change::Change;
 use crate::api::wire::{self, MemberChange, Publish, Voters};
-use crate::api::{Refusal, Response};
+use crate::api::{RequestError, Response};
 use crate::quorum::{Configuration, majority};
 use crate::request::RequestOutcome;
 use crate::types::{NodeId, RequestId};
@@ -104,7 +104,7 @@ impl Cluster {
         Response::Members { header, member, members: self.members().to_vec() }
     }
 
-    fn check_members(&self, change: &MemberChange, kind: &Change) -> Result<(), Refusal> {
+    fn check_members(&self, change: &MemberChange, kind: &Change) -> Result<(), RequestError> {
         match kind {
             Change::Add(member) => self.check_added(change, member),
             Change::Remove(id) => self.check_removed(change, NodeId(*id)),
@@ -116,19 +116,19 @@ impl Cluster {
         }
     }
 
-    fn existing_member(&self, id: NodeId) -> Result<&Member, Refusal> {
-        self.member(id).ok_or(Refusal::MemberNotFound)
+    fn existing_member(&self, id: NodeId) -> Result<&Member, RequestError> {
+        self.member(id).ok_or(RequestError::MemberNotFound)
     }
 
     /// Rejects peer URLs that another member uses.
-    fn check_urls(&self, member: &Member) -> Result<(), Refusal> {
+    fn check_urls(&self, member: &Member) -> Result<(), RequestError> {
         let others = self.members().iter().filter(|other| other.id != member.id);
         let taken = others.flat_map(|other| &other.peer_ur_ls);
         let is_taken = taken.into_iter().any(|url| member.peer_ur_ls.contains(url));
-        if is_taken { Err(Refusal::PeerUrlsExist) } else { Ok(()) }
+        if is_taken { Err(RequestError::PeerUrlsExist) } else { Ok(()) }
     }
 
-    fn check_added(&self, change: &MemberChange, member: &Member) -> Result<(), Refusal> {
+    fn check_added(&self, change: &MemberChange, member: &Member) -> Result<(), RequestError> {
         let voters = self.listed_voters();
         // The quorum includes the new member, which has not started.
         let quorum = majority(voters.len() + 1);
@@ -136,27 +136,27 @@ impl Cluster {
         // A cluster of one may grow.
         let grows = started == 1 && voters.len() == 1;
         if change.strict && !member.is_learner && started < quorum && !grows {
-            return Err(Refusal::NotEnoughStarted);
+            return Err(RequestError::NotEnoughStarted);
         }
         if change.strict && !grows && active_count(change, &voters) < quorum {
-            return Err(Refusal::Unhealthy);
+            return Err(RequestError::Unhealthy);
         }
         let id = NodeId(member.id);
         if self.has_removed(id) {
-            return Err(Refusal::MemberNotFound);
+            return Err(RequestError::MemberNotFound);
         }
         if self.member(id).is_some() {
-            return Err(Refusal::MemberExists);
+            return Err(RequestError::MemberExists);
         }
         self.check_urls(member)?;
         let learners = self.members().iter().filter(|member| member.is_learner).count();
         if member.is_learner && learners as u64 >= u64::from(change.most_learners) {
-            return Err(Refusal::TooManyLearners);
+            return Err(RequestError::TooManyLearners);
         }
         Ok(())
     }
 
-    fn check_removed(&self, change: &MemberChange, id: NodeId) -> Result<(), Refusal> {
+    fn check_removed(&self, change: &MemberChange, id: NodeId) -> Result<(), RequestError> {
         if self.existing_member(id)?.is_learner {
             return Ok(());
         }
@@ -165,27 +165,27 @@ impl Cluster {
         rest.retain(|member| member.id != id.0);
         let started = rest.iter().filter(|member| is_started(member)).count();
         if rest.is_empty() || (change.strict && started < majority(rest.len())) {
-            return Err(Refusal::NotEnoughStarted);
+            return Err(RequestError::NotEnoughStarted);
         }
         // Removing a member that is down cannot cost the quorum.
-        let is_up = change.heard.contains(&id.0) && rest.len() < before;
+        let is_up = change.active.contains(&id.0) && rest.len() < before;
         if change.strict && is_up && active_count(change, &rest) < majority(rest.len()) {
-            return Err(Refusal::Unhealthy);
+            return Err(RequestError::Unhealthy);
         }
         Ok(())
     }
 
-    fn check_promoted(&self, change: &MemberChange, id: NodeId) -> Result<(), Refusal> {
+    fn check_promoted(&self, change: &MemberChange, id: NodeId) -> Result<(), RequestError> {
         if !self.existing_member(id)?.is_learner {
-            return Err(Refusal::NotLearner);
+            return Err(RequestError::NotLearner);
         }
-        if !change.in_step.contains(&id.0) {
-            return Err(Refusal::LearnerNotReady);
+        if !change.promotable.contains(&id.0) {
+            return Err(RequestError::LearnerNotReady);
         }
         let voters = self.listed_voters();
         let started = voters.iter().filter(|member| is_started(member)).count();
         if change.strict && started + 1 < majority(voters.len() + 1) {
-            return Err(Refusal::NotEnoughStarted);
+            return Err(RequestError::NotEnoughStarted);
         }
         Ok(())
     }
@@ -203,5 +203,5 @@ fn is_started(member: &Member) -> bool {
 
 /// Returns how many of `members` were active according to the leader.
 fn active_count(change: &MemberChange, members: &[&Member]) -> usize {
-    members.iter().filter(|member| change.heard.contains(&member.id)).count()
+    members.iter().filter(|member| change.active.contains(&member.id)).count()
 }

@@ -104,7 +104,7 @@ use self::rows::{Position, Tally};
 use self::v2::V2Keys;
 use self::versions::Version;
 use crate::api::etcdserverpb::{AlarmMember, AlarmType, Member, ResponseHeader};
-use crate::api::{Method, Refusal, Subject, Unavailable, short_header};
+use crate::api::{Method, RequestError, Subject, Unavailable, short_header};
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;
@@ -291,7 +291,7 @@ impl Store {
         subject: &Subject,
         method: Method,
         target: Target<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         Authorizer { auth: &self.auth, leases: &self.leases }.permit(subject, method, target)
     }
 

@@ -12,7 +12,7 @@ use crate::api::etcdserverpb::{
     AuthUserListResponse, DowngradeInfo, DowngradeResponse, LeaseTimeToLiveResponse, RangeRequest,
     TxnRequest,
 };
-use crate::api::{Refusal, V2Answer};
+use crate::api::{RequestError, V2Response};
 use crate::types::{LeaseId, LeaseLife};
 use crate::version::Release;
 
@@ -24,7 +24,7 @@ impl Store {
         request: &RangeRequest,
         cursor: Option<Cursor>,
         budget: usize,
-    ) -> Result<Step, Refusal> {
+    ) -> Result<Step, RequestError> {
         Ok(self.range_records(request, cursor, budget)?.map(|found| found.response()))
     }
 
@@ -34,7 +34,7 @@ impl Store {
         request: &RangeRequest,
         cursor: Option<Cursor>,
         budget: usize,
-    ) -> Result<Step<Found>, Refusal> {
+    ) -> Result<Step<Found>, RequestError> {
         self.keyspace.find(request, cursor, budget, &mut Values::default())
     }
 
@@ -45,7 +45,7 @@ impl Store {
         request: &RangeRequest,
         cursor: Option<StreamCursor>,
         budget: usize,
-    ) -> Result<StreamStep, Refusal> {
+    ) -> Result<StreamStep, RequestError> {
         self.keyspace.stream(request, cursor, budget, &mut Values::default())
     }
 
@@ -57,7 +57,7 @@ impl Store {
         txn: &TxnRequest,
         cursor: Option<TxnCursor>,
         budget: usize,
-    ) -> Result<TxnStep, Refusal> {
+    ) -> Result<TxnStep, RequestError> {
         self.keyspace.read_txn(txn, cursor, budget, &mut Values::default())
     }
 
@@ -68,7 +68,7 @@ impl Store {
         revision: i64,
         cursor: Option<HashCursor>,
         budget: usize,
-    ) -> Result<HashStep, Refusal> {
+    ) -> Result<HashStep, RequestError> {
         self.keyspace.hash(revision, cursor, budget, &mut Values::default())
     }
 
@@ -78,7 +78,7 @@ impl Store {
         &self,
         cursor: Option<HashCursor>,
         budget: usize,
-    ) -> Result<HashStep, Refusal> {
+    ) -> Result<HashStep, RequestError> {
         self.keyspace.hash_stored(cursor, budget, &mut Values::default())
     }
 
@@ -94,7 +94,7 @@ impl Store {
         to: i64,
         budget: usize,
         needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
-    ) -> Result<Events, Refusal> {
+    ) -> Result<Events, RequestError> {
         let mut selection = Selection::new(from, to, budget);
         self.keyspace.select(&mut selection, usize::MAX, needs)?;
         Ok(blocking(|values| selection.read(values)))
@@ -140,7 +140,7 @@ impl Store {
     }
 
     /// Returns a user's roles.
-    pub fn user(&self, name: &str) -> Result<AuthUserGetResponse, Refusal> {
+    pub fn user(&self, name: &str) -> Result<AuthUserGetResponse, RequestError> {
         Ok(AuthUserGetResponse { header: self.header(), roles: self.auth.user_roles(name)? })
     }
 
@@ -151,7 +151,7 @@ impl Store {
     }
 
     /// Returns a role's permissions.
-    pub fn role(&self, name: &str) -> Result<AuthRoleGetResponse, Refusal> {
+    pub fn role(&self, name: &str) -> Result<AuthRoleGetResponse, RequestError> {
         Ok(AuthRoleGetResponse { header: self.header(), perm: self.auth.role_response(name)? })
     }
 
@@ -171,14 +171,14 @@ impl Store {
 
     /// Reads a key, or a directory with its children or, if `recursive`, all its descendants.
     #[must_use]
-    pub fn v2_get(&self, path: &str, recursive: bool) -> V2Answer {
+    pub fn v2_get(&self, path: &str, recursive: bool) -> V2Response {
         self.v2.get(path, recursive)
     }
 
     /// Returns the first event at or after index `since` for `path` or, if `recursive`, its
     /// descendants. A `since` of 0 means the next change.
     #[must_use]
-    pub fn v2_event(&self, path: &str, recursive: bool, since: u64) -> V2Answer {
+    pub fn v2_event(&self, path: &str, recursive: bool, since: u64) -> V2Response {
         self.v2.event(path, recursive, since)
     }
 }

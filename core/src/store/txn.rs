@@ -33,7 +33,7 @@ use crate::api::etcdserverpb::{
     PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::api::mvccpb::KeyValue;
-use crate::api::{Refusal, Response};
+use crate::api::{RequestError, Response};
 use crate::feature::FeatureLevel;
 use crate::request::txn_level;
 
@@ -145,11 +145,11 @@ impl Writer<'_> {
     }
 
     /// Validates the chosen operations in order, and returns the first error.
-    fn check(&self, branch: &Branch) -> Result<(), Refusal> {
+    fn check(&self, branch: &Branch) -> Result<(), RequestError> {
         branch.operations.iter().try_for_each(|operation| self.check_operation(operation))
     }
 
-    fn check_operation(&self, operation: &Operation) -> Result<(), Refusal> {
+    fn check_operation(&self, operation: &Operation) -> Result<(), RequestError> {
         match operation {
             Operation::Range(range) => self.space.window().check(range.request.revision),
             Operation::Put(put) => self.check_put_of_txn(put),
@@ -160,7 +160,7 @@ impl Writer<'_> {
 
     /// As in etcd, a missing key is reported before a missing lease. In a put outside a
     /// transaction, it is the other way round.
-    fn check_put_of_txn(&self, put: &PutRequest) -> Result<(), Refusal> {
+    fn check_put_of_txn(&self, put: &PutRequest) -> Result<(), RequestError> {
         self.check_kept(put)?;
         self.check_lease(put)
     }

@@ -23,7 +23,7 @@ use crate::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, ResponseHeader,
 };
 use crate::api::mvccpb::KeyValue;
-use crate::api::{KeyRange, Refusal, short_header};
+use crate::api::{KeyRange, RequestError, short_header};
 use crate::feature::FeatureLevel;
 use crate::types::LeaseId;
 
@@ -166,22 +166,26 @@ impl DeleteBatch {
 }
 
 impl Writer<'_> {
-    pub(super) fn check_put(&self, put: &PutRequest) -> Result<(), Refusal> {
+    pub(super) fn check_put(&self, put: &PutRequest) -> Result<(), RequestError> {
         assert!(!put.key.is_empty(), "a command with an empty key is not proposed");
         self.check_lease(put)?;
         self.check_kept(put)
     }
 
     /// The lease that a put names must exist (KV-18).
-    pub(super) fn check_lease(&self, put: &PutRequest) -> Result<(), Refusal> {
+    pub(super) fn check_lease(&self, put: &PutRequest) -> Result<(), RequestError> {
         let exists = put.lease == 0 || self.leases.exists(LeaseId(put.lease));
-        if exists { Ok(()) } else { Err(Refusal::LeaseNotFound) }
+        if exists { Ok(()) } else { Err(RequestError::LeaseNotFound) }
     }
 
     /// A put that keeps the value or the lease needs an existing key (KV-17).
-    pub(super) fn check_kept(&self, put: &PutRequest) -> Result<(), Refusal> {
+    pub(super) fn check_kept(&self, put: &PutRequest) -> Result<(), RequestError> {
         let keeps = put.ignore_value || put.ignore_lease;
-        if keeps && self.space.get(&put.key).is_none() { Err(Refusal::KeyNotFound) } else { Ok(()) }
+        if keeps && self.space.get(&put.key).is_none() {
+            Err(RequestError::KeyNotFound)
+        } else {
+            Ok(())
+        }
     }
 
     /// Applies a put that has been validated.

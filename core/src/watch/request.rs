@@ -7,7 +7,7 @@ use core::fmt;
 use super::WatchId;
 use super::intervals::{End, Interval};
 use crate::api::KeyRange;
-use crate::api::Refusal;
+use crate::api::RequestError;
 use crate::api::etcdserverpb::WatchCreateRequest;
 use crate::api::etcdserverpb::watch_create_request::FilterType;
 
@@ -59,7 +59,7 @@ pub enum WatchRejection {
     /// The stream has a watcher with this ID (WA-3).
     DuplicateId,
     /// The client is not authenticated, or lacks permission to read the keys.
-    Denied(Refusal),
+    Denied(RequestError),
 }
 
 impl CreateRequest {
@@ -119,16 +119,16 @@ impl WatchRejection {
     pub const fn reason(self) -> &'static str {
         match self {
             Self::EmptyRange => "mvcc: watcher range is empty",
-            Self::NegativeStart => Refusal::Compacted.status().1,
+            Self::NegativeStart => RequestError::Compacted.status().1,
             Self::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
             // Clients match these strings exactly.
-            Self::Denied(Refusal::UserEmpty) => {
+            Self::Denied(RequestError::UserEmpty) => {
                 "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
             }
-            Self::Denied(Refusal::InvalidToken) => {
+            Self::Denied(RequestError::InvalidToken) => {
                 "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
             }
-            Self::Denied(Refusal::OldToken) => {
+            Self::Denied(RequestError::OldToken) => {
                 "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old"
             }
             Self::Denied(_) => {

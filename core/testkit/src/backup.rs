@@ -49,7 +49,7 @@ pub fn change(node: &mut Node, random: &mut Random) {
     match random.below(10) {
         0 => drop(node.delete(&key, "")),
         1 => drop(node.compact(node.store.revision() - random.below(9).cast_signed())),
-        2 => drop(node.sweep(1 + random.below(5) as usize)),
+        2 => drop(node.remove_compacted(1 + random.below(5) as usize)),
         3 => drop(node.put(&key, &"x".repeat(random.below(20_000) as usize))),
         _ => drop(node.put(&key, &"x".repeat(random.below(300) as usize))),
     }

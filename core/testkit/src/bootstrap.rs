@@ -6,7 +6,7 @@
 use quorate_core::link::TimeoutScale;
 use quorate_core::random::Random;
 use quorate_core::startup::{Incarnation, Input, JoinReply, Known, Newcomer, Output};
-use quorate_core::startup::{Refusal, Roster, Status, Verdict};
+use quorate_core::startup::{RejectReason, Roster, Status, Verdict};
 use quorate_core::types::{NodeId, Ticks};
 
 use crate::faults::one_in;
@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     /// Sends a handshake from `one` to `other`.
-    fn handshake(&mut self, one: usize, other: usize) -> Result<Known, Refusal> {
+    fn handshake(&mut self, one: usize, other: usize) -> Result<Known, RejectReason> {
         narrate!(
             "n{one} sends a handshake to n{other} (has served: {} and {})",
             self.members[one].has_served,

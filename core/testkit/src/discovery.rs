@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::discovery::{
-    Entry, Input, Output, Refusal, Registration, RegistryRequest, RegistryResponse,
+    DiscoveryError, Entry, Input, Output, Registration, RegistryRequest, RegistryResponse,
 };
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
@@ -193,7 +193,7 @@ pub fn world(seed: u64) {
         size,
         "seed {seed}: the distinct initial members"
     );
-    let full = Output::Refused(Refusal::Full(initial_members.clone()));
+    let full = Output::Refused(DiscoveryError::Full(initial_members.clone()));
     let rejected = schedule.results.values().filter(|end| **end == full);
     expect_eq!(rejected.count(), extra, "seed {seed}: the rejected members");
 }

@@ -42,7 +42,7 @@ fn a_compaction_at_0_is_restored() {
     assert_eq!(restored(&node).compacted, -1);
     node.compact(0).unwrap();
     assert_eq!(restored(&node).compacted, 0);
-    node.sweep(100);
+    node.remove_compacted(100);
     assert_eq!(restored(&node), hash(&node.store));
     let (file, name) = (full_backup(&node.store), b"finishedCompactRev");
     assert!(file.windows(name.len()).any(|window| window == name));

@@ -1,7 +1,8 @@
 //! Discovery of the initial members.
 
 use quorate_core::discovery::{
-    Address, Entry, Input, Mismatch, Output, Refusal, RegistryRequest, initial_members, own_index,
+    Address, DiscoveryError, Entry, Input, Mismatch, Output, RegistryRequest, initial_members,
+    own_index,
 };
 use quorate_core::types::Ticks;
 use quorate_testkit::discovery::{Registry, member, step, world};
@@ -28,23 +29,23 @@ fn members_agree_on_the_initial_cluster_and_extras_are_rejected() {
 #[test]
 fn permanent_errors_fail_discovery() {
     let end = |mut registry: Registry, name| run(&mut registry, name);
-    assert_eq!(end(Registry::default(), "a"), Output::Refused(Refusal::NoSize));
+    assert_eq!(end(Registry::default(), "a"), Output::Refused(DiscoveryError::NoSize));
     for size in ["0", "-1", "three", "101", ""] {
-        let error = Refusal::BadSize(size.to_owned());
+        let error = DiscoveryError::BadSize(size.to_owned());
         assert_eq!(end(Registry::of(size), "a"), Output::Refused(error));
     }
     let mut registry = Registry::of("3");
     let entry = |id: &str, value: &str| Entry { id: id.into(), value: value.into(), created: 0 };
     registry.add(entry("x", "no member at all"));
     registry.add(entry("id-a", "old=http://a:2380"));
-    let other = Refusal::OtherValue("old=http://a:2380".to_owned());
+    let other = DiscoveryError::OtherValue("old=http://a:2380".to_owned());
     assert_eq!(run(&mut registry, "a"), Output::Refused(other));
     let values = ["old=http://a:2380", "old=http://old:2380"].map(str::to_owned);
-    let taken = Refusal::SameName("old".to_owned(), values);
+    let taken = DiscoveryError::SameName("old".to_owned(), values);
     assert_eq!(run(&mut registry, "old"), Output::Refused(taken));
     assert_eq!(registry.entries.len(), 2, "a duplicate name is not registered");
     registry.add(entry("y", "b=http://b:2380,c=http://c:2380"));
-    let several = Refusal::SeveralMembers("b=http://b:2380,c=http://c:2380".to_owned());
+    let several = DiscoveryError::SeveralMembers("b=http://b:2380,c=http://c:2380".to_owned());
     assert_eq!(run(&mut registry, "d"), Output::Refused(several));
 }
 

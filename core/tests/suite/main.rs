@@ -60,4 +60,4 @@ mod watch;
 
 /// Tracks per-thread memory usage for the fuzz targets.
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
+static ALLOCATOR: quorate_fuzz::Memory = quorate_fuzz::Memory::SYSTEM;

@@ -1,7 +1,7 @@
 //! Whether a new data directory may join when peers are silent or disagree, and what it records.
 
 use quorate_core::link::TimeoutScale;
-use quorate_core::startup::{self, Incarnation, Input, JoinReply, Newcomer, Output, Refusal};
+use quorate_core::startup::{self, Incarnation, Input, JoinReply, Newcomer, Output, RejectReason};
 use quorate_core::startup::{Roster, Status, Verdict};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_testkit::wal::disk::Disk;
@@ -41,7 +41,7 @@ fn evidence_of_an_existing_cluster_outlasts_the_peer_that_gave_it() {
 fn a_quorum_can_admit_a_directory_that_one_peer_rejects() {
     let mut newcomer = Newcomer::new((2..=5).map(NodeId), TimeoutScale::default());
     let joined = JoinReply::Remembered { founder: false, joined: true };
-    let replies = [JoinReply::Refused(Refusal::Seen), joined, joined, joined];
+    let replies = [JoinReply::Refused(RejectReason::Seen), joined, joined, joined];
     for (from, reply) in (2..).map(NodeId).zip(replies) {
         assert_eq!(newcomer.verdict(), None);
         newcomer.step(Input::Answered(from, reply), &mut Vec::new());
@@ -56,10 +56,10 @@ fn a_directory_that_never_joined_makes_way_for_one_that_has() {
     let (first, mut second) = (Roster::new(Incarnation(7)), Roster::new(Incarnation(8)));
     let mut other = Roster::new(Incarnation(1));
     assert!(other.meet(&first.introduce(member), status).is_ok());
-    assert_eq!(other.meet(&second.introduce(member), status), Err(Refusal::Seen));
+    assert_eq!(other.meet(&second.introduce(member), status), Err(RejectReason::Seen));
     second.join();
     assert!(other.meet(&second.introduce(member), status).is_ok());
-    assert_eq!(other.meet(&first.introduce(member), status), Err(Refusal::Replaced));
+    assert_eq!(other.meet(&first.introduce(member), status), Err(RejectReason::Replaced));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{self, AuthCommand, Command};
-use quorate_core::api::{Credentials, Method, Refusal, Response as Applied, Unavailable};
+use quorate_core::api::{Credentials, Method, RequestError, Response as Applied, Unavailable};
 use quorate_core::member::View;
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::random::Random;
@@ -29,8 +29,13 @@ use quorate_core::version::{Release, Releases};
 use quorate_testkit::store::harness::Node;
 
 /// A ready member of a healthy cluster.
-const READY: MemberState =
-    MemberState { ready: true, led: true, outdated: false, learner: false, versions: Ok(()) };
+const READY: MemberState = MemberState {
+    ready: true,
+    has_leader: true,
+    outdated: false,
+    learner: false,
+    versions: Ok(()),
+};
 pub const LIMITS: Limits =
     Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 
@@ -58,7 +63,7 @@ fn put(store: &mut Store, key: &str) {
 }
 
 /// Routes a client request with auth disabled.
-fn route(request: Request) -> Result<Route, Refusal> {
+fn route(request: Request) -> Result<Route, RequestError> {
     Route::new(Call::of_client(request), false, &LIMITS)
 }
 
@@ -86,7 +91,8 @@ fn clients_wait_for_readiness_before_getting_a_no_leader_error() {
     for (caller, request, expected) in cases {
         let call = Call { caller, request };
         let states = [(false, false), (true, false), (true, true)];
-        let actual = states.map(|(ready, led)| call.admission(MemberState { ready, led, ..READY }));
+        let actual = states
+            .map(|(ready, has_leader)| call.admission(MemberState { ready, has_leader, ..READY }));
         assert_eq!(actual, expected, "{call:?}");
     }
 }
@@ -182,7 +188,7 @@ fn send_pages(
     range: RangeRequest,
     store: &mut Store,
     mut meanwhile: impl FnMut(&mut Store),
-) -> Result<(Vec<RangeResponse>, RangeResponse), Refusal> {
+) -> Result<(Vec<RangeResponse>, RangeResponse), RequestError> {
     let mut route = route(Request::RangeStream(range))?;
     let mut pages = Vec::new();
     loop {
@@ -233,7 +239,7 @@ fn a_streamed_range_honors_or_rejects_every_option() {
             max_create_revision: pick(&filter),
         };
         let (pages, last) = match send_pages(range.clone(), &mut store, |_| {}) {
-            Err(Refusal::StreamSorted | Refusal::StreamFiltered) => continue,
+            Err(RequestError::StreamSorted | RequestError::StreamFiltered) => continue,
             streamed => streamed.unwrap(),
         };
         let kvs = pages.into_iter().flat_map(|page| page.kvs).chain(last.kvs).collect();
@@ -272,7 +278,7 @@ fn a_streamed_range_continues_at_its_revision_across_compactions() {
             panic!("a compaction is proposed")
         };
         store.apply(&[Entry { index, term: Term(1), command }]);
-        store.sweep(usize::MAX);
+        store.remove_compacted(usize::MAX);
     })
     .unwrap();
     assert!(pages.into_iter().chain([last]).flat_map(|page| page.kvs).eq(expected.kvs));
@@ -285,7 +291,7 @@ fn a_read_at_the_current_revision_restarts_after_a_snapshot_install() {
         after.put(key, "");
     }
     after.compact(after.store.revision()).unwrap();
-    after.sweep(100);
+    after.remove_compacted(100);
     let read = |revision| {
         let Request::Range(range) = everything(true) else { panic!("a range") };
         let mut route = route(Request::Range(RangeRequest { revision, ..range }))?;
@@ -302,7 +308,7 @@ fn a_read_at_the_current_revision_restarts_after_a_snapshot_install() {
         let Response::Range(found) = route.finish() else { panic!("expected a range response") };
         Ok(found.response().count)
     };
-    assert_eq!([read(0), read(4)], [Ok(4), Err(Refusal::Compacted)]);
+    assert_eq!([read(0), read(4)], [Ok(4), Err(RequestError::Compacted)]);
 }
 
 #[test]
@@ -329,7 +335,7 @@ fn a_transaction_that_fails_on_a_later_page_does_not_restart() {
         )
     };
     assert_eq!(look(), Ok(()), "its compare takes several pages");
-    assert_eq!((0..9).find_map(|_| look().err()), Some(Refusal::Compacted));
+    assert_eq!((0..9).find_map(|_| look().err()), Some(RequestError::Compacted));
 }
 
 #[test]
@@ -361,11 +367,11 @@ fn a_renewal_reports_the_revision_from_before_it_was_forwarded() {
 #[test]
 fn malformed_requests_are_rejected_before_they_are_proposed() {
     let range = Request::Range(RangeRequest::default());
-    assert_eq!(route(range).err(), Some(Refusal::EmptyKey));
+    assert_eq!(route(range).err(), Some(RequestError::EmptyKey));
     let mut route = route(Request::Put(PutRequest::default())).unwrap();
     assert_eq!(
         route.consensus_request(id(1), WriteCapacity::ENDLESS, &LIMITS),
-        Err(Refusal::EmptyKey)
+        Err(RequestError::EmptyKey)
     );
 }
 
@@ -436,13 +442,13 @@ fn each_member_limits_its_own_clients_and_applies_what_others_let_through() {
         Request::ChangeMembers(wire::MemberChange { change: Some(change), ..Default::default() })
     };
     for (request, limits, error) in [
-        (add(17_000), LIMITS, Some(Refusal::TooLarge)),
-        (puts(129), LIMITS, Some(Refusal::TooManyOps)),
+        (add(17_000), LIMITS, Some(RequestError::TooLarge)),
+        (puts(129), LIMITS, Some(RequestError::TooManyOps)),
         (puts(300), limited(10_000, 300), None),
-        (puts(3), limited(10_000, 2), Some(Refusal::TooManyOps)),
-        (large(MAX_REQUEST_BYTES), LIMITS, Some(Refusal::TooLarge)),
+        (puts(3), limited(10_000, 2), Some(RequestError::TooManyOps)),
+        (large(MAX_REQUEST_BYTES), LIMITS, Some(RequestError::TooLarge)),
         (large(MAX_REQUEST_BYTES), limited(MAX_REQUEST_BYTES + 100, 0), None),
-        (large(100), limited(100, 0), Some(Refusal::TooLarge)),
+        (large(100), limited(100, 0), Some(RequestError::TooLarge)),
     ] {
         let mut route = Route::new(Call::of_client(request), false, &limits).unwrap();
         match route.consensus_request(id(2), WriteCapacity::ENDLESS, &limits) {
@@ -487,7 +493,7 @@ fn route_downgrade(
     store: &Store,
     action: DowngradeAction,
     version: &str,
-) -> Result<Option<Action>, Refusal> {
+) -> Result<Option<Action>, RequestError> {
     let request = DowngradeRequest { action: action.into(), version: version.to_owned() };
     let mut route = route(Request::Downgrade(request))?;
     assert_eq!(
@@ -518,10 +524,10 @@ fn only_downgrade_state_changes_are_proposed() {
     let cancel = Action::Downgrade(wire::Downgrade { target: None });
     for action in [Validate, Enable] {
         for (text, error) in [
-            ("", Refusal::WrongTargetFormat),
-            ("three", Refusal::WrongTargetFormat),
-            ("3.4", Refusal::InvalidTarget),
-            ("3.6", Refusal::InvalidTarget),
+            ("", RequestError::WrongTargetFormat),
+            ("three", RequestError::WrongTargetFormat),
+            ("3.4", RequestError::InvalidTarget),
+            ("3.6", RequestError::InvalidTarget),
         ] {
             assert_eq!(route_downgrade(&store, action, text), Err(error), "{text:?}");
         }
@@ -532,7 +538,7 @@ fn only_downgrade_state_changes_are_proposed() {
     let command = Command { member: 0, boot: 0, n: 0, caller: None, action: Some(begin) };
     let command = command.encode_to_vec().into();
     store.apply(&[Entry { index: Index(2), term: Term(1), command }]);
-    let runs = Err(Refusal::DowngradeRuns);
+    let runs = Err(RequestError::DowngradeRuns);
     assert_eq!(route_downgrade(&store, Validate, "3.5"), runs);
     assert_eq!(route_downgrade(&store, Enable, "3.5"), runs);
     assert_eq!(route_downgrade(&store, Cancel, ""), Ok(Some(cancel)));
@@ -541,7 +547,7 @@ fn only_downgrade_state_changes_are_proposed() {
     route.on_outcome(RequestOutcome::Readable).unwrap();
     let result =
         route.read_store(&store, |_| None, || unreachable!("it needs no view"), &LIMITS, |_| true);
-    assert_eq!(result, Err(Refusal::UnknownMethod));
+    assert_eq!(result, Err(RequestError::UnknownMethod));
 }
 
 #[test]
@@ -581,14 +587,14 @@ fn a_member_over_quota_raises_its_alarm_once_and_rejects_writes() {
     store.apply(&[Entry { index: Index(2), term: Term(1), command }]);
     assert!(store.has_nospace_alarm(NodeId(1)));
     let rejected = first.on_outcome(RequestOutcome::Failed(Unavailable::Timeout));
-    assert_eq!(rejected, Err(Refusal::NoSpace.into()), "whatever became of the alarm");
+    assert_eq!(rejected, Err(RequestError::NoSpace.into()), "whatever became of the alarm");
     let again = |quota| route(large(1000)).unwrap().consensus_request(id(4), quota, &LIMITS).err();
-    assert_eq!(again(quota(&store)), Some(Refusal::NoSpace));
+    assert_eq!(again(quota(&store)), Some(RequestError::NoSpace));
     // A member of the first release would stop on the alarm entry.
     let before = WriteCapacity::new(Some(0), &Store::new(), NodeId(1));
-    assert_eq!(again(before.among_old_members(true)), Some(Refusal::NoSpace));
+    assert_eq!(again(before.among_old_members(true)), Some(RequestError::NoSpace));
     let mut delete = route(Request::DeleteRange(Default::default())).unwrap();
-    assert_ne!(delete.consensus_request(id(5), before, &LIMITS).err(), Some(Refusal::NoSpace));
+    assert_ne!(delete.consensus_request(id(5), before, &LIMITS).err(), Some(RequestError::NoSpace));
 }
 
 #[test]
@@ -625,7 +631,7 @@ fn a_value_kept_by_ignore_value_counts_toward_quota_and_queue_limits() {
         assert_eq!((route.next(), route.weight() > 10_000), (Next::Consensus, is_large));
         assert_eq!(
             route.consensus_request(id(2), quota, &LIMITS).err(),
-            is_large.then_some(Refusal::NoSpace)
+            is_large.then_some(RequestError::NoSpace)
         );
     }
     assert_eq!(
@@ -644,7 +650,7 @@ fn kept_values_are_limited_and_do_not_hide_that_a_transaction_is_invalid() {
     let mut twice = route(Request::Txn(TxnRequest { success, ..Default::default() })).unwrap();
     let quota = WriteCapacity::new(Some(2 << 20), &node.store, NodeId(1));
     assert_eq!(twice.next(), Next::Consensus);
-    assert_eq!(twice.consensus_request(id(2), quota, &LIMITS), Err(Refusal::DuplicateKey));
+    assert_eq!(twice.consensus_request(id(2), quota, &LIMITS), Err(RequestError::DuplicateKey));
 
     let value = "v".repeat(1 << 20);
     let success = (0..260).map(|key| {
@@ -662,6 +668,6 @@ fn kept_values_are_limited_and_do_not_hide_that_a_transaction_is_invalid() {
     assert_eq!(heavy.weight() >> 20, 256);
     assert_eq!(
         heavy.consensus_request(id(3), WriteCapacity::ENDLESS, &limits),
-        Err(Refusal::TooLarge)
+        Err(RequestError::TooLarge)
     );
 }

@@ -61,7 +61,7 @@ fn a_snapshot_is_consistent_despite_concurrent_applies() {
         let (at, full) = (before.applied(), before.full_hash());
         let sent = capture_chunks(&mut node, budget, |node| {
             node.put("key7", "changed since");
-            node.sweep(50);
+            node.remove_compacted(50);
         });
         assert!(node.store.applied().index > at.index || sent.len() == 1);
         let ends = sent.iter().scan(0, |end, part| {

@@ -17,7 +17,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use quorate_core::link::TimeoutScale;
 use quorate_core::startup::{
-    Incarnation, Input, Introduction, JoinReply, Newcomer, Output, Refusal, Roster, Status, Verdict,
+    Incarnation, Input, Introduction, JoinReply, Newcomer, Output, RejectReason, Roster, Status,
+    Verdict,
 };
 use quorate_core::types::{NodeId, Ticks};
 
@@ -397,7 +398,7 @@ fn a_copy_is_detected_after_many_restarts() {
     for token in 100..131 {
         again = start(again, token);
         let met = other.meet(&again.introduce(id(0)), Status::default());
-        assert_eq!(met, Err(Refusal::Copy), "start {token} of the copy");
+        assert_eq!(met, Err(RejectReason::Copy), "start {token} of the copy");
     }
     // The original is still accepted after unobserved restarts.
     let later = (4..20).fold(original, start);
@@ -436,6 +437,6 @@ fn a_removed_member_is_rejected() {
         if joined {
             roster.join();
         }
-        assert_eq!(other.meet(&roster.introduce(id(0)), removed), Err(Refusal::Removed));
+        assert_eq!(other.meet(&roster.introduce(id(0)), removed), Err(RejectReason::Removed));
     }
 }

@@ -97,7 +97,7 @@ fn a_compaction_reclaims_exactly_the_history() {
     let (before, _) = scan(&node.store, &everything(), 50);
     assert_eq!(before.total.live_keys, node.store.keys() as u64);
     node.compact(revision).unwrap();
-    node.sweep(10_000);
+    node.remove_compacted(10_000);
     let (after, _) = scan(&node.store, &everything(), 50);
     assert_eq!(before.size_in_use - after.size_in_use, before.total.history_bytes);
     assert_eq!((after.total.live_bytes, after.total.history_bytes), (before.total.live_bytes, 0));
@@ -118,7 +118,7 @@ fn writes_and_compactions_between_steps_do_not_change_the_report() {
         change(&mut node, &mut random);
         let revision = node.put("last", "");
         node.compact(revision).unwrap();
-        node.sweep(100);
+        node.remove_compacted(100);
     };
     assert_eq!((report, node.store.readers()), (expected, 0));
 }

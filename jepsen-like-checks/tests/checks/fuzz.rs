@@ -2,7 +2,7 @@
 //! trip.
 
 use quorate_checks::history::History;
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 
 const HEADER: &str = r#"{"format":"quorate-history","version":2}"#;
 const LINES: [&str; 6] = [

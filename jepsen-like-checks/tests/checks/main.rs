@@ -39,4 +39,4 @@ mod watches;
 
 /// Tracks the memory use of each thread.
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
+static ALLOCATOR: quorate_fuzz::Memory = quorate_fuzz::Memory::SYSTEM;

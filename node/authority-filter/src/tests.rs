@@ -1,6 +1,6 @@
 //! Replays captured requests of etcdctl 3.4.23 and the Go client 3.5.0, in chunks of every size.
 
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 
 use super::{AuthorityFilter, MAX_BLOCK_BYTES, PREFACE, Stage};
 

@@ -156,7 +156,7 @@ impl Drop for NoEcho {
 
 #[cfg(test)]
 mod tests {
-    use quorate_reached::fuzz::Fuzz;
+    use quorate_fuzz::fuzz::Fuzz;
 
     use super::*;
 

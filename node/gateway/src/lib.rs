@@ -42,4 +42,4 @@ const PREFIX: usize = 5;
 /// Lets the fuzz test measure how much memory the decoder allocates.
 #[cfg(test)]
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
+static ALLOCATOR: quorate_fuzz::Memory = quorate_fuzz::Memory::SYSTEM;

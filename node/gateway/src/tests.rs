@@ -9,7 +9,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::{Event, KeyValue};
 use quorate_core::random::Random;
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 
 use crate::PREFIX;
 use crate::decode::decode;

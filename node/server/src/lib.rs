@@ -66,4 +66,4 @@ pub use self::handle::Server;
 /// Lets the fuzz tests measure how much memory a parser allocates.
 #[cfg(test)]
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
+static ALLOCATOR: quorate_fuzz::Memory = quorate_fuzz::Memory::SYSTEM;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, iter};
 
 use quorate_core::api::etcdserverpb::CompactionRequest;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::Request;
 use quorate_sim::base::keyed_rng::KeyedRng;
 use tokio::sync::{Notify, oneshot};
@@ -286,7 +286,7 @@ impl Sim {
             biased;
             () = server.crashed() => false,
             result = server.call(request, false) => {
-                matches!(result, Ok(_) | Err(Failure::Refused(Refusal::Compacted)))
+                matches!(result, Ok(_) | Err(Failure::Refused(RequestError::Compacted)))
             }
         }
     }

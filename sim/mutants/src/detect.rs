@@ -65,7 +65,7 @@ impl Detectors {
             let artifact: Value = serde_json::from_str(line).unwrap_or_default();
             programs.extend(artifact["executable"].as_str().map(PathBuf::from));
         }
-        let folder = tree.root.join("../reached");
+        let folder = tree.root.join("../fuzz");
         std::fs::create_dir_all(&folder).map_err(|error| FatalError::file(&folder, &error))?;
         let seeds = parallel_map(seeds, |seed| Seed::observe(&simulator, seed, &folder))?;
         let tests = programs.into_iter().map(|it| Tests::observe(it, &core, &folder));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::startup::{
     self, Admission, AdmissionState, HandshakeError, Incarnation, Input, Introduction, JoinReply,
-    LISTEN, Newcomer, Refusal, Roster, Start, Started, Status,
+    LISTEN, Newcomer, RejectReason, Roster, Start, Started, Status,
 };
 use quorate_core::store::Store;
 use quorate_core::types::{Term, Ticks};
@@ -146,7 +146,7 @@ pub fn on_join_tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, boo
     };
     if all_initial_peers_retired(cluster, member) || depends_on_retired_members(cluster, member) {
         // Otherwise it would wait until an operator replaces it.
-        process::retire(cluster, hooks, member, Refusal::Replaced);
+        process::retire(cluster, hooks, member, RejectReason::Replaced);
         return Ok(());
     }
     schedule_join_tick(cluster, member);
@@ -295,7 +295,7 @@ pub fn accepts_messages(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, t
         [(to, send_hello(cluster, hooks, from, to)), (from, send_hello(cluster, hooks, to, from))];
     for (member, outcome) in outcomes {
         match outcome {
-            Some(Err(HandshakeError::Stale(Refusal::Removed))) => {
+            Some(Err(HandshakeError::Stale(RejectReason::Removed))) => {
                 membership::retire_removed(cluster, hooks, member);
             }
             Some(Err(HandshakeError::Stale(reason))) => {

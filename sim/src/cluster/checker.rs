@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::{Compare, RangeRequest, WatchResponse};
 use quorate_core::api::wire::Command;
-use quorate_core::api::{Credentials, Failure, Login, Refusal};
+use quorate_core::api::{Credentials, Failure, Login, RequestError};
 use quorate_core::maintenance::{CompactionInput, CompactionStep};
 use quorate_core::member::{DiskOutput, Input, Round};
 use quorate_core::raft::{Entry, Envelope};
@@ -208,7 +208,7 @@ observations! {
     /// The router is about to admit, defer or reject a call of any origin.
     fn before_admit(member: usize, origin: CallOrigin, request: &Request);
     /// The router passes a request of `weight` bytes to consensus, or rejects it.
-    fn on_routed(member: usize, weight: usize, requested: &Result<ConsensusRequest, Refusal>);
+    fn on_routed(member: usize, weight: usize, requested: &Result<ConsensusRequest, RequestError>);
     /// The router proposes a client's command.
     fn on_client_proposal(member: usize, call: ClientCall, command: &Bytes);
     /// The router requests a read index.
@@ -216,7 +216,7 @@ observations! {
     /// The router serves a linearizable read without a read index.
     fn on_local_read(member: usize);
     /// Consensus or the store responds to requests from the router.
-    fn on_answers(member: usize, answers: &[(RequestId, RequestOutcome)]);
+    fn on_responses(member: usize, answers: &[(RequestId, RequestOutcome)]);
     /// A member responds to a call of any origin.
     fn on_response(member: usize, origin: CallOrigin, result: &CallResult);
     /// A member returns data to a client: a successful response, or a page of one.

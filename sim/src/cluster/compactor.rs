@@ -3,7 +3,7 @@
 
 use quorate_checks::history::{self, ClientId, OpNumber, Operation, Outcome};
 use quorate_core::api::etcdserverpb::CompactionRequest;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::maintenance::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
@@ -80,7 +80,7 @@ pub fn on_response(
     number: u32,
     result: CallResult,
 ) {
-    let done = matches!(result, Ok(_) | Err(Failure::Refused(Refusal::Compacted)));
+    let done = matches!(result, Ok(_) | Err(Failure::Refused(RequestError::Compacted)));
     let reply = result.map_or_else(Reply::Failed, Reply::of);
     let operation = &mut cluster.ledger.compactions[(number - FIRST_OP_NUMBER) as usize];
     operation.outcome = record::outcome(&reply, cluster.now).expect("the history has compactions");

@@ -1,7 +1,7 @@
 //! Starts the machines of added members, and stops those of removed members.
 
 use quorate_core::api::etcdserverpb::Member;
-use quorate_core::startup::Refusal;
+use quorate_core::startup::RejectReason;
 use quorate_core::types::NodeId;
 
 use super::event::Event;
@@ -67,7 +67,7 @@ pub fn exit_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
 /// Stops a removed member permanently.
 pub fn retire_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.out.count(Counter::MembersRemoved);
-    process::retire(cluster, hooks, member, Refusal::Removed);
+    process::retire(cluster, hooks, member, RejectReason::Removed);
     let host = &mut cluster.hosts[member];
     host.removed = true;
     host.removal_visible_at.get_or_insert(cluster.now);

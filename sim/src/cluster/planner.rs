@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::startup::{
-    ErrorKind, Notice, Operation, Options, Planner, Refusal, RunningCluster, StartError, Started,
-    Step,
+    ErrorKind, Notice, Operation, Options, Planner, RejectReason, RunningCluster, StartError,
+    Started, Step,
 };
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
@@ -154,7 +154,9 @@ fn fail_startup(
         ErrorKind::Version(too_old) => {
             releases::replace_release(cluster, hooks, member, too_old);
         }
-        ErrorKind::Rejected(_, it) if it.reason == Refusal::Removed && host.removal_requested => {
+        ErrorKind::Rejected(_, it)
+            if it.reason == RejectReason::Removed && host.removal_requested =>
+        {
             membership::retire_removed(cluster, hooks, member);
         }
         _ => return startup_violation(member, error),

@@ -1,6 +1,6 @@
 //! Kills, stalls and retires processes.
 
-use quorate_core::startup::Refusal;
+use quorate_core::startup::RejectReason;
 use quorate_core::wal::FileOp;
 
 use super::event::ProcessChange;
@@ -124,7 +124,7 @@ pub fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
 }
 
 /// Permanently stops a member whose data directory was rejected.
-pub fn retire(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, reason: Refusal) {
+pub fn retire(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, reason: RejectReason) {
     cluster.log(format_args!("{} is refused: {reason:?}", Name(member)));
     cluster.out.count(Counter::DirectoriesRejected);
     crash(cluster, hooks, member, false);

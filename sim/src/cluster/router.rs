@@ -160,10 +160,10 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
     let ready = running.waiters.is_ready();
-    let led = view.leader.is_some() && !running.disks.hides_leader();
+    let has_leader = view.leader.is_some() && !running.disks.hides_leader();
     let auth_enabled = running.store.auth().is_enabled();
     let limits = running.limits;
-    let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };
+    let state = MemberState { ready, has_leader, outdated, learner, versions: Ok(()) };
     let is_linearizable = is_linearizable_read(&call.request);
     let route = match call.admission(state) {
         Admission::Enter if !ready && must_wait(&call) => {
@@ -413,7 +413,7 @@ pub fn deliver_responses(
     if responses.is_empty() {
         return;
     }
-    cluster.report(hooks.checker.on_answers(cluster, member, &responses));
+    cluster.report(hooks.checker.on_responses(cluster, member, &responses));
     responses.retain(|(id, response)| {
         let is_lease_request = cluster.ledger.lease_requests.remove(id).is_some();
         !(is_lease_request && hooks.callers.on_keep_alive(cluster, member, *id, response))

@@ -57,7 +57,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let usable = if cluster.plan.settings.retained_records { data.measured.usable() } else { 0 };
     let Some(running) = cluster.hosts[member].running() else { return };
     let before = running.store.retained_bytes();
-    let (swept, spill) = running.store.sweep_retaining(budget, usable);
+    let (swept, spill) = running.store.remove_or_retain_compacted(budget, usable);
     spill.run();
     let retained = running.store.retained_bytes();
     running.held.note_retaining(retained > 0);

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::api::{Failure, Refusal, Unavailable};
+use quorate_core::api::{Failure, RequestError, Unavailable};
 use quorate_core::router::Request;
 use quorate_core::wal::Write;
 
@@ -73,7 +73,7 @@ impl Checker for Isolation {
             {
                 Ok(())
             }
-            Err(failure @ (Failure::Unavailable(_) | Failure::Refused(Refusal::NoSpace)))
+            Err(failure @ (Failure::Unavailable(_) | Failure::Refused(RequestError::NoSpace)))
                 if cluster.timeline.phase == Phase::Safety =>
             {
                 violation(member, &format!("fails operation {number} with \"{failure}\""))

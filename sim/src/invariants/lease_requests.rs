@@ -44,7 +44,7 @@ impl Checker for LeaseRequests {
         Ok(())
     }
 
-    fn on_answers(
+    fn on_responses(
         &mut self,
         cluster: &Cluster,
         member: usize,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::api::etcdserverpb::{HashKvResponse, StatusResponse};
-use quorate_core::api::{Failure, Refusal, Response as Applied, Unavailable};
+use quorate_core::api::{Failure, RequestError, Response as Applied, Unavailable};
 use quorate_core::router::Response;
 use quorate_core::types::NodeId;
 
@@ -73,14 +73,18 @@ impl Checker for Maintenance {
             )
             | Err(Failure::Unavailable(_)) => None,
             // A snapshot may have replaced what was being hashed.
-            Err(Failure::Refused(Refusal::Compacted)) => None,
+            Err(Failure::Refused(RequestError::Compacted)) => None,
             // Operators raise that alarm in plans with a quota.
-            Err(Failure::Refused(Refusal::Corrupt)) if cluster.plan.settings.has_alarms() => None,
+            Err(Failure::Refused(RequestError::Corrupt)) if cluster.plan.settings.has_alarms() => {
+                None
+            }
             // The catch-up check revokes a nonexistent lease to keep the leader busy.
-            Err(Failure::Refused(Refusal::LeaseNotFound)) => None,
+            Err(Failure::Refused(RequestError::LeaseNotFound)) => None,
             // Operators also request invalid membership changes.
             Err(Failure::Refused(_)) if cluster.may_reconfigure => None,
-            Err(Failure::Refused(Refusal::InvalidTarget | Refusal::DowngradeRuns)) => None,
+            Err(Failure::Refused(RequestError::InvalidTarget | RequestError::DowngradeRuns)) => {
+                None
+            }
             other @ (Ok(_) | Err(Failure::Refused(_))) => Some((
                 Invariant::Assertion,
                 format!(

@@ -32,7 +32,7 @@ impl Checker for Proposals {
         Ok(())
     }
 
-    fn on_answers(
+    fn on_responses(
         &mut self,
         _: &Cluster,
         _: usize,

@@ -3,7 +3,7 @@
 //! The expected outcome follows the manual, not the core's arithmetic.
 
 use prost::Message as _;
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::api::wire::Command;
@@ -33,7 +33,7 @@ impl Checker for Quota {
         cluster: &Cluster,
         member: usize,
         weight: usize,
-        routed: &Result<ConsensusRequest, Refusal>,
+        routed: &Result<ConsensusRequest, RequestError>,
     ) -> Check {
         let Some((quota, store)) = disk_space::quota(cluster).zip(cluster.hosts[member].store())
         else {
@@ -48,7 +48,7 @@ impl Checker for Quota {
             _ => of_quota.min(spare),
         };
         let action = proposed(routed);
-        let is_rejected = matches!(routed, Err(Refusal::NoSpace))
+        let is_rejected = matches!(routed, Err(RequestError::NoSpace))
             || weight > 0 && matches!(action, Some(Action::RaisedAlarm(_)));
         let charge = action.map_or(0, |action| minimum_charge(&action, store));
         let wrong = if is_rejected && KV_OVERHEAD + MAX_CHARGE_PER_BYTE * weight as u64 <= left {
@@ -68,7 +68,7 @@ impl Checker for Quota {
 }
 
 /// The command that was handed to consensus, if any.
-fn proposed(routed: &Result<ConsensusRequest, Refusal>) -> Option<Action> {
+fn proposed(routed: &Result<ConsensusRequest, RequestError>) -> Option<Action> {
     let Ok(ConsensusRequest::Propose(command)) = routed else { return None };
     Command::decode(command.clone()).ok()?.action
 }

@@ -36,7 +36,7 @@ impl Checker for ReadIndexes {
         Ok(())
     }
 
-    fn on_answers(
+    fn on_responses(
         &mut self,
         cluster: &Cluster,
         member: usize,

@@ -1,6 +1,6 @@
 //! An invalid request is rejected with etcd's exact error message, which programs compare.
 
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 
 use super::wording;
 use crate::base::counters::Counter;
@@ -27,7 +27,7 @@ impl Checker for Rejections {
         let (request, expected) = invalid::invalid_request(cluster, number);
         match result {
             Err(Failure::Unavailable(_)) => {}
-            Err(Failure::Refused(Refusal::NoSpace | Refusal::Corrupt)) if has_quota => {}
+            Err(Failure::Refused(RequestError::NoSpace | RequestError::Corrupt)) if has_quota => {}
             Err(Failure::Refused(error)) if error.to_string() == expected => {
                 cluster.out.tally(Counter::InvalidRequests, 1);
             }

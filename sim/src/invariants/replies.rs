@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::RangeRequest;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::Request;
 use quorate_core::store::{Loader, Step, Store};
 use quorate_core::types::{Index, LeaseId, NodeId, Term};
@@ -199,7 +199,7 @@ fn observe(
         }
         (
             Expectation::Removes(_),
-            Reply::Compact(_) | Reply::Failed(Failure::Refused(Refusal::Compacted)),
+            Reply::Compact(_) | Reply::Failed(Failure::Refused(RequestError::Compacted)),
         ) => {
             let has_readers =
                 cluster.hosts[member].store().is_some_and(|store| store.readers() > 0);

@@ -20,26 +20,26 @@ use crate::run::{Engine, simulate};
 /// Why the replay of a stored plan failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum Bad {
+pub enum ReplayError {
     /// It violates an invariant without any planted bug.
     Fails(Violation),
     /// It misses these counters, as (counter, minimum, actual).
-    Stale(Vec<(Counter, u64, u64)>),
+    MissesCounters(Vec<(Counter, u64, u64)>),
     /// Its planted bug does not violate the expected invariant. Holds the actual violation, if any.
-    Blind(Broken, Option<Violation>),
+    MissesBug(Broken, Option<Violation>),
 }
 
-impl fmt::Display for Bad {
+impl fmt::Display for ReplayError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fails(violation) => write!(f, "fails: {violation}"),
-            Self::Stale(missed) => {
+            Self::MissesCounters(missed) => {
                 f.write_str("is stale:")?;
                 missed.iter().try_for_each(|(what, min, count)| {
                     write!(f, " {} is {count}, expected at least {min};", what.name())
                 })
             }
-            Self::Blind(Broken { bug, invariant }, found) => {
+            Self::MissesBug(Broken { bug, invariant }, found) => {
                 write!(f, "with {bug}, expected a violation of {invariant}, ")?;
                 match found {
                     None => f.write_str("but the run passes"),
@@ -54,24 +54,24 @@ impl fmt::Display for Bad {
 ///
 /// # Errors
 /// The plan fails, or is stale.
-pub fn replay(plan: &Plan) -> Result<(), Bad> {
+pub fn replay(plan: &Plan) -> Result<(), ReplayError> {
     let outcome = simulate(plan.clone(), Engine::Raw, None, None);
-    outcome.verdict.map_err(Bad::Fails)?;
+    outcome.verdict.map_err(ReplayError::Fails)?;
     let missed: Vec<_> = plan.expect.missed(&outcome.counters).collect();
-    if missed.is_empty() { Ok(()) } else { Err(Bad::Stale(missed)) }
+    if missed.is_empty() { Ok(()) } else { Err(ReplayError::MissesCounters(missed)) }
 }
 
 /// Runs a stored plan with the bug that it names, if it names one.
 ///
 /// # Errors
 /// The expected invariant is not violated.
-pub fn replay_planted(plan: &Plan) -> Result<Option<Bug>, Bad> {
+pub fn replay_planted(plan: &Plan) -> Result<Option<Bug>, ReplayError> {
     let Some(broken) = plan.expect.broken else { return Ok(None) };
     let found = simulate(plan.clone(), Engine::Raw, Some(broken.bug), None).verdict.err();
     if found.as_ref().is_some_and(|found| found.invariant == broken.invariant) {
         return Ok(Some(broken.bug));
     }
-    Err(Bad::Blind(broken, found))
+    Err(ReplayError::MissesBug(broken, found))
 }
 
 /// Returns the expectations to store with a failing plan: every counter that is nonzero only

@@ -6,7 +6,7 @@
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::api::wire::AuthCommand;
 use quorate_core::api::wire::auth_command::Change;
-use quorate_core::api::{Credentials, Failure, Refusal, TokenId};
+use quorate_core::api::{Credentials, Failure, RequestError, TokenId};
 use quorate_core::router::{Call, Caller, Request, Response};
 
 use super::clients::identity::token;
@@ -65,7 +65,7 @@ pub fn report_rejected_token(
     number: u32,
     result: &CallResult,
 ) {
-    if matches!(result, Err(Failure::Refused(Refusal::InvalidToken)))
+    if matches!(result, Err(Failure::Refused(RequestError::InvalidToken)))
         && let Some(login) =
             cluster.hosts[member].running().and_then(|it| it.tokens.authenticate(token))
     {

@@ -7,7 +7,7 @@ use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
 use quorate_sim::run::{Engine, simulate};
-use quorate_sim::search::replay::{Bad, replay, stored};
+use quorate_sim::search::replay::{ReplayError, replay, stored};
 
 use crate::coverage::Coverage;
 
@@ -56,7 +56,9 @@ fn every_stored_plan_holds_with_the_servers_mechanisms() {
 fn a_plan_that_misses_its_counters_is_stale() {
     let mut plan = Plan::draw(1);
     plan.expect.at_least = vec![(Counter::Elections, 1), (Counter::Elections, 1_000_000)];
-    let Err(Bad::Stale(missed)) = replay(&plan) else { panic!("a million elections") };
+    let Err(ReplayError::MissesCounters(missed)) = replay(&plan) else {
+        panic!("a million elections")
+    };
     assert_eq!(missed.len(), 1);
     assert_eq!((missed[0].0, missed[0].1), (Counter::Elections, 1_000_000));
 }

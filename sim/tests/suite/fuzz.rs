@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 use quorate_sim::plan::Plan;
 use quorate_sim::plan::text::Format;
 use quorate_sim::run::startup::StartupPlan;

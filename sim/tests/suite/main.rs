@@ -59,5 +59,5 @@ mod summaries;
 
 /// Tracks per-thread memory usage for the fuzz targets.
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory<mimalloc::MiMalloc> =
-    quorate_reached::Memory(mimalloc::MiMalloc);
+static ALLOCATOR: quorate_fuzz::Memory<mimalloc::MiMalloc> =
+    quorate_fuzz::Memory(mimalloc::MiMalloc);

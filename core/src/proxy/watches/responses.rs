@@ -16,7 +16,7 @@ use prost::Message;
 use super::client::{PendingRequest, Watch};
 use super::coalesce::{UpstreamWatcher, WatchKey};
 use super::{WatchOutput, Watches};
-use crate::api::Refusal;
+use crate::api::RequestError;
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
 use crate::watch::{CloseReason, StreamId, WatchId, WatchRejection};
@@ -127,7 +127,7 @@ impl Watches {
         }
         // These watches were already established. Client libraries reauthenticate only on a new
         // stream.
-        let token_errors = [Refusal::InvalidToken, Refusal::OldToken]
+        let token_errors = [RequestError::InvalidToken, RequestError::OldToken]
             .map(|error| WatchRejection::Denied(error).reason());
         if token_errors.contains(&response.cancel_reason.as_str()) {
             let streams = self.watchers[&id].watches.iter().map(|(stream, _)| *stream);

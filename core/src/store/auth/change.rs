@@ -15,7 +15,7 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::{AuthCommand, LogIn};
-use crate::api::{KeyRange, Login, Refusal, Response, TokenId};
+use crate::api::{KeyRange, Login, RequestError, Response, TokenId};
 use crate::store::effects::{Outcome, Recorder};
 use crate::store::rows::Row;
 use crate::types::Index;
@@ -34,7 +34,7 @@ const ITEM_OVERHEAD: usize = 20;
 type Replaced = (Option<Row>, Option<Row>);
 
 /// The rows that a change replaces, other than the state row.
-type Changed = Result<Vec<Replaced>, Refusal>;
+type Changed = Result<Vec<Replaced>, RequestError>;
 
 impl Auth {
     /// Applies the auth command of the entry with the given index.
@@ -63,13 +63,13 @@ impl Auth {
     }
 
     /// Completes a login, unless the password has changed since it was verified.
-    fn log_in(&self, log_in: &LogIn) -> Result<(TokenId, Login), Refusal> {
+    fn log_in(&self, log_in: &LogIn) -> Result<(TokenId, Login), RequestError> {
         if !self.enabled {
-            return Err(Refusal::AuthNotEnabled);
+            return Err(RequestError::AuthNotEnabled);
         }
-        let user = self.users.get(log_in.user.as_str()).ok_or(Refusal::AuthFailed)?;
+        let user = self.users.get(log_in.user.as_str()).ok_or(RequestError::AuthFailed)?;
         if log_in.revision < user.since {
-            return Err(Refusal::OldToken); // The router verifies the password again.
+            return Err(RequestError::OldToken); // The router verifies the password again.
         }
         let token = <[u8; 32]>::try_from(&log_in.token[..]).expect("checked before the proposal");
         let login = Login { user: Arc::from(log_in.user.as_str()), revision: Some(self.revision) };
@@ -104,9 +104,9 @@ impl Auth {
 
     fn enable(&mut self) -> Changed {
         if !self.enabled {
-            let root = self.users.get(ROOT).ok_or(Refusal::NoRootUser)?;
+            let root = self.users.get(ROOT).ok_or(RequestError::NoRootUser)?;
             if !root.roles.contains(ROOT) {
-                return Err(Refusal::NoRootRole);
+                return Err(RequestError::NoRootRole);
             }
             self.enabled = true;
         }
@@ -115,11 +115,11 @@ impl Auth {
 
     fn add_user(&mut self, add: &AuthUserAddRequest) -> Changed {
         if add.name.is_empty() {
-            return Err(Refusal::UserEmpty);
+            return Err(RequestError::UserEmpty);
         }
         check_size(add.name.len(), MAX_NAME_BYTES)?;
         if self.users.contains_key(add.name.as_str()) {
-            return Err(Refusal::UserExists);
+            return Err(RequestError::UserExists);
         }
         self.revision += 1;
         let certificate_only = add.options.as_ref().is_some_and(|options| options.no_password);
@@ -129,10 +129,10 @@ impl Auth {
 
     fn delete_user(&mut self, name: &str) -> Changed {
         if self.enabled && name == ROOT {
-            return Err(Refusal::InvalidAuthManagement);
+            return Err(RequestError::InvalidAuthManagement);
         }
         if !self.users.contains_key(name) {
-            return Err(Refusal::UserNotFound);
+            return Err(RequestError::UserNotFound);
         }
         self.revision += 1;
         let before = self.user_row(name);
@@ -141,18 +141,18 @@ impl Auth {
     }
 
     fn change_password(&mut self, change: &AuthUserChangePasswordRequest) -> Changed {
-        let user = self.users.get(change.name.as_str()).ok_or(Refusal::UserNotFound)?;
+        let user = self.users.get(change.name.as_str()).ok_or(RequestError::UserNotFound)?;
         self.revision += 1;
         let password = user.password.as_ref().map(|_| hash(&change.hashed_password));
         Ok(vec![self.put_user(&change.name, password, Roles::clone(&user.roles), self.revision)])
     }
 
     fn grant_role(&mut self, name: &str, role: &str) -> Changed {
-        let user = self.users.get(name).ok_or(Refusal::UserNotFound)?;
+        let user = self.users.get(name).ok_or(RequestError::UserNotFound)?;
         let role = match self.roles.get_key_value(role) {
             Some((role, _)) => Arc::clone(role),
             None if role == ROOT => Arc::from(ROOT),
-            None => return Err(Refusal::RoleNotFound),
+            None => return Err(RequestError::RoleNotFound),
         };
         let mut roles = Roles::clone(&user.roles);
         if !roles.insert(role) {
@@ -165,11 +165,11 @@ impl Auth {
 
     fn revoke_role(&mut self, name: &str, role: &str) -> Changed {
         if self.enabled && name == ROOT && role == ROOT {
-            return Err(Refusal::InvalidAuthManagement);
+            return Err(RequestError::InvalidAuthManagement);
         }
-        let user = self.users.get(name).ok_or(Refusal::UserNotFound)?;
+        let user = self.users.get(name).ok_or(RequestError::UserNotFound)?;
         if !user.roles.contains(role) {
-            return Err(Refusal::RoleNotGranted);
+            return Err(RequestError::RoleNotGranted);
         }
         self.revision += 1;
         Ok(vec![self.remove_user_role(name, role)])
@@ -177,11 +177,11 @@ impl Auth {
 
     fn add_role(&mut self, name: &str) -> Changed {
         if name.is_empty() {
-            return Err(Refusal::RoleEmpty);
+            return Err(RequestError::RoleEmpty);
         }
         check_size(name.len(), MAX_NAME_BYTES)?;
         if self.roles.contains_key(name) {
-            return Err(Refusal::RoleExists);
+            return Err(RequestError::RoleExists);
         }
         self.revision += 1;
         Ok(vec![self.put_role(name, Some(Permissions::new()))])
@@ -190,10 +190,10 @@ impl Auth {
     /// Deletes a role, and revokes it from all users (AU-18).
     fn delete_role(&mut self, name: &str) -> Changed {
         if self.enabled && name == ROOT {
-            return Err(Refusal::InvalidAuthManagement);
+            return Err(RequestError::InvalidAuthManagement);
         }
         if !self.roles.contains_key(name) {
-            return Err(Refusal::RoleNotFound);
+            return Err(RequestError::RoleNotFound);
         }
         self.revision += 1;
         let mut replaced = vec![self.put_role(name, None)];
@@ -204,12 +204,12 @@ impl Auth {
     }
 
     fn grant_permission(&mut self, name: &str, permission: Option<&Permission>) -> Changed {
-        let permission = permission.ok_or(Refusal::NoPermission)?;
+        let permission = permission.ok_or(RequestError::NoPermission)?;
         let range = KeyRange::new(&permission.key, &permission.range_end);
         if permission.key.is_empty() || range.is_empty() {
-            return Err(Refusal::InvalidAuthManagement);
+            return Err(RequestError::InvalidAuthManagement);
         }
-        let mut role = self.roles.get(name).ok_or(Refusal::RoleNotFound)?.as_ref().clone();
+        let mut role = self.roles.get(name).ok_or(RequestError::RoleNotFound)?.as_ref().clone();
         // Copied: a decoded message refers to the whole entry.
         role.insert(range_key(&permission.key, &permission.range_end), permission.perm_type);
         let bytes = role.keys().map(|(key, end)| ITEM_OVERHEAD + key.len() + end.len());
@@ -219,9 +219,9 @@ impl Auth {
 
     fn revoke_permission(&mut self, revoke: &AuthRoleRevokePermissionRequest) -> Changed {
         let name = revoke.role.as_str();
-        let mut role = self.roles.get(name).ok_or(Refusal::RoleNotFound)?.as_ref().clone();
+        let mut role = self.roles.get(name).ok_or(RequestError::RoleNotFound)?.as_ref().clone();
         let removed = role.remove(&range_key(&revoke.key, &revoke.range_end));
-        removed.ok_or(Refusal::PermissionNotGranted)?;
+        removed.ok_or(RequestError::PermissionNotGranted)?;
         Ok(self.change_role(name, role))
     }
 
@@ -267,8 +267,8 @@ impl Auth {
 }
 
 /// Enforces a size limit (AU-22).
-fn check_size(bytes: usize, max: usize) -> Result<(), Refusal> {
-    if bytes > max { Err(Refusal::TooLarge) } else { Ok(()) }
+fn check_size(bytes: usize, max: usize) -> Result<(), RequestError> {
+    if bytes > max { Err(RequestError::TooLarge) } else { Ok(()) }
 }
 
 fn range_key(key: &[u8], end: &[u8]) -> (Bytes, Bytes) {

@@ -34,7 +34,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use self::effective::{EffectivePermissions, Roles, SharedPermissions};
-use crate::api::Refusal;
+use crate::api::RequestError;
 use crate::api::authpb::Permission;
 use crate::api::authpb::permission::Type;
 
@@ -105,12 +105,12 @@ impl Auth {
     }
 
     /// Returns a user's password hash, or `None` if the user does not exist.
-    pub fn password(&self, user: &str) -> Result<Option<&PasswordHash>, Refusal> {
+    pub fn password(&self, user: &str) -> Result<Option<&PasswordHash>, RequestError> {
         if !self.enabled {
-            return Err(Refusal::AuthNotEnabled);
+            return Err(RequestError::AuthNotEnabled);
         }
         let Some(user) = self.users.get(user) else { return Ok(None) };
-        user.password.as_ref().map(Some).ok_or(Refusal::NoPasswordUser)
+        user.password.as_ref().map(Some).ok_or(RequestError::NoPasswordUser)
     }
 
     pub(super) fn user_names(&self) -> Vec<String> {
@@ -121,13 +121,13 @@ impl Auth {
         names(self.roles.keys())
     }
 
-    pub(super) fn user_roles(&self, name: &str) -> Result<Vec<String>, Refusal> {
-        let user = self.users.get(name).ok_or(Refusal::UserNotFound)?;
+    pub(super) fn user_roles(&self, name: &str) -> Result<Vec<String>, RequestError> {
+        let user = self.users.get(name).ok_or(RequestError::UserNotFound)?;
         Ok(names(&*user.roles))
     }
 
-    pub(super) fn role_response(&self, name: &str) -> Result<Vec<Permission>, Refusal> {
-        let role = self.roles.get(name).ok_or(Refusal::RoleNotFound)?;
+    pub(super) fn role_response(&self, name: &str) -> Result<Vec<Permission>, RequestError> {
+        let role = self.roles.get(name).ok_or(RequestError::RoleNotFound)?;
         if name == ROOT {
             let range_end = Bytes::from_static(&[0]);
             let perm_type = Type::Readwrite.into();

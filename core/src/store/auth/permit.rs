@@ -22,7 +22,7 @@ use crate::api::etcdserverpb::{
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{AuthCommand, member_change};
-use crate::api::{KeyRange, Login, Method, Refusal, Right, Subject};
+use crate::api::{KeyRange, Login, Method, RequestError, Right, Subject};
 use crate::store::lease::Leases;
 use crate::types::LeaseId;
 
@@ -114,7 +114,7 @@ impl Authorizer<'_> {
         subject: &Subject,
         method: Method,
         target: Target<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         if !self.auth.enabled || method.right() == Right::Nothing || *subject == Subject::System {
             return Ok(());
         }
@@ -122,20 +122,20 @@ impl Authorizer<'_> {
             && self.auth.is_outdated(subject)
             && !self.is_unchecked_keep_alive(subject, method, target)
         {
-            return Err(Refusal::OldToken);
+            return Err(RequestError::OldToken);
         }
         let (login, user) = self.auth.resolve_user(subject)?;
         let is_root = user.is_some_and(|user| user.permissions.is_root);
         let permitted = match method.right() {
             Right::Nothing | Right::Name => true,
-            Right::Root if user.is_none() => return Err(Refusal::UserNotFound),
+            Right::Root if user.is_none() => return Err(RequestError::UserNotFound),
             Right::Root => is_root,
             Right::Own => is_root || is_own(login, user, target),
             Right::Keys => {
                 is_root || user.is_some_and(|user| self.permits(&user.permissions, target))
             }
         };
-        if permitted { Ok(()) } else { Err(Refusal::PermissionDenied) }
+        if permitted { Ok(()) } else { Err(RequestError::PermissionDenied) }
     }
 
     /// Whether this is a keep-alive that needs no key permission: the user is root, or the lease
@@ -207,16 +207,16 @@ impl Auth {
     fn resolve_user<'a>(
         &self,
         subject: &'a Subject,
-    ) -> Result<(&'a Login, Option<&User>), Refusal> {
+    ) -> Result<(&'a Login, Option<&User>), RequestError> {
         let login = match subject {
             Subject::User(login) | Subject::Signed(login) => login,
-            Subject::Anonymous | Subject::System => return Err(Refusal::UserEmpty),
-            Subject::Invalid => return Err(Refusal::InvalidToken),
+            Subject::Anonymous | Subject::System => return Err(RequestError::UserEmpty),
+            Subject::Invalid => return Err(RequestError::InvalidToken),
         };
         let user = self.users.get(&login.user).map(|user| &**user);
         let Some(revision) = login.revision else { return Ok((login, user)) };
         let since = user.map_or(u64::MAX, |user| user.since).max(self.since);
-        if revision < since { Err(Refusal::InvalidToken) } else { Ok((login, user)) }
+        if revision < since { Err(RequestError::InvalidToken) } else { Ok((login, user)) }
     }
 
     /// Whether a JWT predates the current auth revision (AU-14).
@@ -228,12 +228,12 @@ impl Auth {
     }
 
     /// Checks whether `subject` may start watching `keys`.
-    pub fn permit_watch(&self, subject: &Subject, keys: KeyRange<'_>) -> Result<(), Refusal> {
+    pub fn permit_watch(&self, subject: &Subject, keys: KeyRange<'_>) -> Result<(), RequestError> {
         if !self.enabled || *subject == Subject::System {
             return Ok(());
         }
         if self.is_outdated(subject) {
-            return Err(Refusal::OldToken);
+            return Err(RequestError::OldToken);
         }
         self.resolve_user(subject)?;
         self.permit_watcher(subject, keys)
@@ -251,17 +251,21 @@ impl Auth {
 
     /// Checks whether an existing watcher may continue. It survives token expiry and password
     /// changes, but not the loss of its permission.
-    pub fn permit_watcher(&self, subject: &Subject, keys: KeyRange<'_>) -> Result<(), Refusal> {
+    pub fn permit_watcher(
+        &self,
+        subject: &Subject,
+        keys: KeyRange<'_>,
+    ) -> Result<(), RequestError> {
         if !self.enabled || *subject == Subject::System {
             return Ok(());
         }
-        let login = subject.login().ok_or(Refusal::UserEmpty)?;
+        let login = subject.login().ok_or(RequestError::UserEmpty)?;
         let user = self.users.get(&login.user);
         let can_read = |user: &User| user.permissions.is_root || user.permissions.read.covers(keys);
         if user.is_some_and(|user| can_read(user)) {
             Ok(())
         } else {
-            Err(Refusal::PermissionDenied)
+            Err(RequestError::PermissionDenied)
         }
     }
 }

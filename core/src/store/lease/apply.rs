@@ -18,7 +18,7 @@ use crate::api::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse,
 };
 use crate::api::wire::{LeaseCheckpoint, LeaseEnd, LeaseRemaining};
-use crate::api::{Refusal, Response};
+use crate::api::{RequestError, Response};
 use crate::store::effects::{Fact, Outcome, Recorder};
 use crate::store::rows::Row;
 use crate::store::write::{Context, DeleteBatch, Writer};
@@ -35,7 +35,7 @@ impl Leases {
         let (id, ttl) = (LeaseId(grant.id), Seconds(grant.ttl));
         assert!(id.0 != 0 && ttl >= Seconds(1), "both are chosen before the proposal");
         if self.exists(id) {
-            return Err(Refusal::LeaseExists);
+            return Err(RequestError::LeaseExists);
         }
         let span = Span { since: at, ttl, remaining: None };
         self.grant(id, span);
@@ -76,7 +76,7 @@ impl Writer<'_> {
     ) -> Poll<Outcome> {
         let id = LeaseId(revoke.id);
         let Some(span) = self.leases.span(id) else {
-            return Poll::Ready(Err(Refusal::LeaseNotFound));
+            return Poll::Ready(Err(RequestError::LeaseNotFound));
         };
         ready!(self.remove_lease(id, span, cx));
         cx.effects.facts.push(Fact::LeaseRevoked(id));

@@ -26,7 +26,7 @@ use core::iter;
 
 use super::pins::Pins;
 use super::{KeySpace, Kind, Record, Revision, Spill, Stored, blocking};
-use crate::api::Refusal;
+use crate::api::RequestError;
 
 /// A step that may retain records ends once it has removed this many bytes, to bound the copying.
 pub const MAX_SPILL_BYTES: usize = 4 << 20;
@@ -109,12 +109,12 @@ impl Removal {
 
 impl KeySpace {
     /// Sets the compact revision (KV-24, KV-27).
-    pub fn compact(&mut self, revision: i64) -> Result<(), Refusal> {
+    pub fn compact(&mut self, revision: i64) -> Result<(), RequestError> {
         if revision <= self.window().compacted() {
-            return Err(Refusal::Compacted);
+            return Err(RequestError::Compacted);
         }
         if revision > self.revision() {
-            return Err(Refusal::FutureRevision);
+            return Err(RequestError::FutureRevision);
         }
         self.begin_compaction_hash(revision);
         self.removal.compacted = Some(revision);
@@ -124,7 +124,11 @@ impl KeySpace {
 
     /// Runs one removal step over at most `budget` changes, and returns the removed records.
     /// Without a `spill`, it waits for claims instead of retaining their records.
-    pub fn sweep(&mut self, budget: usize, spill: Option<&mut Spill>) -> (Vec<Removed>, Left) {
+    pub fn remove_compacted(
+        &mut self,
+        budget: usize,
+        spill: Option<&mut Spill>,
+    ) -> (Vec<Removed>, Left) {
         let (limit, mut claims) = self.removal.pins.limit(spill.is_some());
         let left = self.removal.left(limit);
         let (Left::More, Some(newest)) = (left, limit) else { return (Vec::new(), left) };

@@ -22,7 +22,7 @@ use core::task::{Poll, ready};
 use super::{
     Archive, BYTES_PER_CHANGE, KeySpace, Kind, Reference, Revision, Stored, Values, Written,
 };
-use crate::api::Refusal;
+use crate::api::RequestError;
 use crate::store::OmittedPrevious;
 
 /// The changes read in one step.
@@ -105,10 +105,10 @@ impl KeySpace {
         selection: &mut Selection,
         max: usize,
         mut needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, RequestError> {
         let Selection { from, to, budget, last, next, changes, archive } = selection;
         if *from < self.compacted() {
-            return Err(Refusal::Compacted);
+            return Err(RequestError::Compacted);
         }
         *archive = self.backend().cloned();
         let start = last.map_or(Revision { main: *from, sub: 0 }, Revision::successor);

@@ -24,7 +24,7 @@ use super::history::History;
 use super::pins::Pin;
 use super::record::Kind;
 use super::{BYTES_PER_CHANGE, KeySpace, Revision, Stored, Values, Window, crc};
-use crate::api::Refusal;
+use crate::api::RequestError;
 
 /// The name of etcd's key bucket.
 const TABLE: &[u8] = b"key";
@@ -82,7 +82,7 @@ impl KeySpace {
         cursor: Option<HashCursor>,
         budget: usize,
         values: &mut Values,
-    ) -> Result<HashStep, Refusal> {
+    ) -> Result<HashStep, RequestError> {
         assert!(budget > 0, "a step needs a budget");
         let cursor = match cursor {
             Some(cursor) => cursor,
@@ -97,7 +97,7 @@ impl KeySpace {
         cursor: Option<HashCursor>,
         budget: usize,
         values: &mut Values,
-    ) -> Result<HashStep, Refusal> {
+    ) -> Result<HashStep, RequestError> {
         assert!(budget > 0, "a step needs a budget");
         let cursor = match cursor {
             Some(cursor) => cursor,
@@ -113,10 +113,10 @@ impl KeySpace {
         mut cursor: HashCursor,
         budget: usize,
         mut values: Option<&mut Values>,
-    ) -> Result<HashStep, Refusal> {
+    ) -> Result<HashStep, RequestError> {
         // Unlike a range read, a hash needs all history since its initial compact revision.
         if !self.removal.keeps(cursor.window.compacted()) {
-            return Err(Refusal::Compacted); // The store was replaced between two steps.
+            return Err(RequestError::Compacted); // The store was replaced between two steps.
         }
         let loads = values.is_some();
         let cost = |stored: &Stored| match stored {
@@ -142,7 +142,7 @@ impl KeySpace {
         Ok(HashStep::Done(cursor.finish()))
     }
 
-    pub(super) fn begin_hash(&self, revision: i64) -> Result<HashCursor, Refusal> {
+    pub(super) fn begin_hash(&self, revision: i64) -> Result<HashCursor, RequestError> {
         let window = self.window();
         // As in etcd, a negative revision is valid and covers no records.
         let at = if revision > 0 { window.pick(revision)? } else { revision };

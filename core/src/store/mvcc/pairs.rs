@@ -12,7 +12,7 @@ use bytes::BufMut;
 use prost::encoding::encode_varint;
 
 use super::{KeySpace, Pin, Record, Revision, Stored, Values};
-use crate::api::{Refusal, field_len};
+use crate::api::{RequestError, field_len};
 use crate::limits::{PIECE_RANGE, PIECES_PER_STREAM};
 
 /// The usual size of a piece of a response. Smaller ones cost a fast client more wakeups.
@@ -160,7 +160,7 @@ impl Pairs {
         space: &KeySpace,
         (budget, cost): (usize, fn(&Stored) -> usize),
         values: &mut Values,
-    ) -> Result<usize, Refusal> {
+    ) -> Result<usize, RequestError> {
         let Some(deferred) = &mut self.deferred else { return Ok(0) };
         let (mut next, mut spent) = (Vec::new(), 0);
         for reference in &deferred.references {
@@ -186,8 +186,8 @@ impl Pairs {
 impl KeySpace {
     /// Looks up a reference. Fails if its pin was released or belongs to a replaced store, and
     /// compaction has removed the record.
-    pub fn referenced(&self, reference: Reference) -> Result<&Stored, Refusal> {
-        self.find_stored(reference.at()).ok_or(Refusal::Compacted)
+    pub fn referenced(&self, reference: Reference) -> Result<&Stored, RequestError> {
+        self.find_stored(reference.at()).ok_or(RequestError::Compacted)
     }
 
     /// Makes the records of a response available in `values`, and counts the cache hits.

@@ -36,7 +36,7 @@ use super::sorter::{Match, Order, Sorter};
 use super::{Hold, KeySpace, MAX_LOAD_COST, Pairs, Reference, Revision, Stored, Values, Window};
 use crate::api::etcdserverpb::range_request::SortOrder;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
-use crate::api::{KeyRange, Refusal};
+use crate::api::{KeyRange, RequestError};
 use crate::request::{check_range, has_revision_filters};
 
 /// The assumed size of a record without its value, until it is known.
@@ -114,7 +114,7 @@ impl KeySpace {
         cursor: Option<Cursor>,
         budget: usize,
         values: &mut Values,
-    ) -> Result<Step<Found>, Refusal> {
+    ) -> Result<Step<Found>, RequestError> {
         assert!(budget > 0, "a step needs a budget");
         let mut step = self.find_in(request, self.window(), cursor, &mut { budget }, values);
         if let Ok(Step::Done(found)) = &mut step {
@@ -131,7 +131,7 @@ impl KeySpace {
         cursor: Option<Cursor>,
         budget: &mut usize,
         values: &mut Values,
-    ) -> Result<Step<Found>, Refusal> {
+    ) -> Result<Step<Found>, RequestError> {
         check_range(request)?;
         let plan = Plan::new(request);
         let mut cursor = match cursor {
@@ -139,7 +139,7 @@ impl KeySpace {
             None => self.open(&plan, window)?,
         };
         if !self.removal.keeps(cursor.at) {
-            return Err(Refusal::Compacted); // The store was replaced between two steps.
+            return Err(RequestError::Compacted); // The store was replaced between two steps.
         }
         cursor.next = match mem::replace(&mut cursor.next, NextKey::Done) {
             NextKey::First => self.walk(&plan, plan.keys, &mut cursor, budget, values),
@@ -160,7 +160,7 @@ impl KeySpace {
     }
 
     /// Fixes the revision to read (KV-10).
-    fn open(&self, plan: &Plan<'_>, window: Window) -> Result<Cursor, Refusal> {
+    fn open(&self, plan: &Plan<'_>, window: Window) -> Result<Cursor, RequestError> {
         let at = window.pick(plan.request.revision)?;
         // The index can count the live keys of a range directly. For a single key, that gains
         // nothing.
@@ -279,7 +279,7 @@ impl KeySpace {
         pairs: &mut Pairs,
         budget: &mut usize,
         values: &mut Values,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, RequestError> {
         let is_cached = |it| self.referenced(it).is_ok_and(|stored| !stored.is_archived());
         let loads = pairs.has_deferred()
             && values.hold.allows(pairs.bytes())

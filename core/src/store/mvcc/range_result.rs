@@ -20,7 +20,7 @@ use super::record::Record;
 use super::{LazyMessage, Pin, Scope, Stored, Values};
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::api::mvccpb::KeyValue;
-use crate::api::{Refusal, field_len, short_header};
+use crate::api::{RequestError, field_len, short_header};
 use crate::store::Store;
 
 /// The protobuf tag of `RangeResponse.kvs` (field 2).
@@ -63,7 +63,12 @@ pub trait InParts {
 
     /// Adds about `max` bytes of the key-values that were left in the store, unless `values` must
     /// load them first. Returns whether any remain. Fails if compaction has removed one.
-    fn fill(&mut self, _store: &Store, _max: usize, _values: &mut Values) -> Result<bool, Refusal> {
+    fn fill(
+        &mut self,
+        _store: &Store,
+        _max: usize,
+        _values: &mut Values,
+    ) -> Result<bool, RequestError> {
         Ok(false)
     }
 
@@ -212,7 +217,12 @@ impl InParts for Found {
         self.pairs.records().is_empty() && self.pairs.has_deferred()
     }
 
-    fn fill(&mut self, store: &Store, max: usize, values: &mut Values) -> Result<bool, Refusal> {
+    fn fill(
+        &mut self,
+        store: &Store,
+        max: usize,
+        values: &mut Values,
+    ) -> Result<bool, RequestError> {
         self.pairs.fill(&store.keyspace, (max, |it: &Stored| field_len(it.len())), values)?;
         Ok(self.pairs.has_deferred())
     }

@@ -20,7 +20,7 @@ use super::range_result::Found;
 use super::retained::merge;
 use super::{Hold, KeySpace, MAX_LOAD_COST, Pairs, Pin, Reference, Scope, Values};
 use crate::api::etcdserverpb::RangeRequest;
-use crate::api::{KeyRange, Refusal};
+use crate::api::{KeyRange, RequestError};
 
 /// The target page size in bytes.
 const PAGE: usize = 512 << 10;
@@ -60,7 +60,7 @@ impl KeySpace {
         cursor: Option<StreamCursor>,
         budget: usize,
         values: &mut Values,
-    ) -> Result<StreamStep, Refusal> {
+    ) -> Result<StreamStep, RequestError> {
         assert!(budget > 0, "a step needs a budget");
         let window = self.window();
         let mut cursor = match cursor {
@@ -68,7 +68,7 @@ impl KeySpace {
             None => StreamCursor::new(window.pick(request.revision)?, window.newest, self.pin()),
         };
         if !self.removal.keeps(cursor.at) && !self.is_claimed_by(&cursor.pin) {
-            return Err(Refusal::Compacted); // The store was replaced between two steps.
+            return Err(RequestError::Compacted); // The store was replaced between two steps.
         }
         let first = cursor.next.clone().unwrap_or_else(|| request.key.to_vec());
         let mut pairs = self.next_page(request, &mut cursor, budget, values);

@@ -16,7 +16,7 @@ use super::range::{Cursor, Step};
 use super::range_result::{Found, InParts};
 use super::txn_result::FoundTxn;
 use super::{KeySpace, Values, Window};
-use crate::api::Refusal;
+use crate::api::RequestError;
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
@@ -68,7 +68,7 @@ impl KeySpace {
         cursor: Option<TxnCursor>,
         budget: usize,
         values: &mut Values,
-    ) -> Result<TxnStep, Refusal> {
+    ) -> Result<TxnStep, RequestError> {
         assert!(budget > 0, "a step needs a budget");
         // Start over if the store was replaced between steps.
         let cursor = cursor.filter(|cursor| self.removal.keeps(cursor.window.newest));
@@ -121,7 +121,7 @@ impl KeySpace {
         (held, mut compared): (usize, CompareCursor),
         budget: &mut usize,
         values: &mut Values,
-    ) -> Result<Stage, Refusal> {
+    ) -> Result<Stage, RequestError> {
         let outcome = match txn.compare.get(held) {
             Some(compare) => self.compare(compare, window.newest, &mut compared, budget, values),
             None => Some(true),
@@ -147,7 +147,7 @@ impl KeySpace {
         (mut results, cursor): (Vec<Found>, Option<Cursor>),
         budget: &mut usize,
         values: &mut Values,
-    ) -> Result<(Vec<Found>, Option<Cursor>), Refusal> {
+    ) -> Result<(Vec<Found>, Option<Cursor>), RequestError> {
         let range = range_of(&list[results.len()]);
         match self.find_in(range, window, cursor, budget, values)? {
             Step::More(cursor) => Ok((results, Some(cursor))),

@@ -21,7 +21,7 @@ use super::range_result::{Found, InParts};
 use super::{LazyMessage, Pin, Values, sending_memory};
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
-use crate::api::{Refusal, field_len, short_header};
+use crate::api::{RequestError, field_len, short_header};
 use crate::store::Store;
 
 /// The protobuf tag of `TxnResponse.responses` (field 3).
@@ -160,7 +160,12 @@ impl InParts for FoundTxn {
         self.ranges.front().is_some_and(Found::needs_values)
     }
 
-    fn fill(&mut self, store: &Store, max: usize, values: &mut Values) -> Result<bool, Refusal> {
+    fn fill(
+        &mut self,
+        store: &Store,
+        max: usize,
+        values: &mut Values,
+    ) -> Result<bool, RequestError> {
         let mut unfilled = self.ranges.iter_mut().filter(|range| range.pairs.has_deferred());
         let Some(first) = unfilled.next() else { return Ok(false) };
         Ok(first.fill(store, max, values)? || unfilled.next().is_some())

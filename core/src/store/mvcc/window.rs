@@ -7,7 +7,7 @@
 //!
 //! A multi-step read keeps its initial window, which a pin protects (`pins.rs`).
 
-use crate::api::Refusal;
+use crate::api::RequestError;
 
 /// The compact revision that the API reports for a store that was never compacted (KV-27).
 const NEVER: i64 = -1;
@@ -23,25 +23,25 @@ pub struct Window {
 
 impl Window {
     /// Resolves the revision of a range request. Zero or less means the current one (KV-10).
-    pub fn pick(&self, requested: i64) -> Result<i64, Refusal> {
+    pub fn pick(&self, requested: i64) -> Result<i64, RequestError> {
         if requested > self.newest {
-            return Err(Refusal::FutureRevision);
+            return Err(RequestError::FutureRevision);
         }
         let at = if requested <= 0 { self.newest } else { requested };
         if self.oldest.is_some_and(|oldest| at < oldest) {
-            return Err(Refusal::Compacted);
+            return Err(RequestError::Compacted);
         }
         Ok(at)
     }
 
     /// Validates the revision of a range inside a transaction. As in etcd, only 0 means the current
     /// one here, and a negative revision is compared with the compact revision.
-    pub fn check(&self, requested: i64) -> Result<(), Refusal> {
+    pub fn check(&self, requested: i64) -> Result<(), RequestError> {
         if requested > self.newest {
-            return Err(Refusal::FutureRevision);
+            return Err(RequestError::FutureRevision);
         }
         if requested != 0 && requested < self.compacted() {
-            return Err(Refusal::Compacted);
+            return Err(RequestError::Compacted);
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use super::tree::{Node, parent, prefix};
 use super::{Replaced, V2Keys};
 use crate::api::wire::v2_change::Change;
 use crate::api::wire::{V2Action, V2Change, V2Delete, V2Event, V2Node, V2Put};
-use crate::api::{V2Reason, V2Refusal};
+use crate::api::{V2Error, V2Reason};
 
 const CHECKED: &str = "a change was checked before it was proposed";
 
@@ -51,7 +51,7 @@ impl V2Keys {
         &mut self,
         change: &V2Change,
         replaced: &mut Replaced,
-    ) -> Result<Option<V2Event>, V2Refusal> {
+    ) -> Result<Option<V2Event>, V2Error> {
         // Trim first, because this change's events have no rows yet that could be deleted.
         self.history.trim(replaced);
         let (path, action) = (change.path.as_str(), action(change));
@@ -85,7 +85,7 @@ impl V2Keys {
         put: &V2Put,
         action: V2Action,
         replaced: &mut Replaced,
-    ) -> Result<V2Event, V2Refusal> {
+    ) -> Result<V2Event, V2Error> {
         check_root(path)?;
         let before = match self.tree.get(path) {
             Ok(_) if action != V2Action::V2Set => return Err(V2Reason::KeyExists.with_cause(path)),
@@ -123,7 +123,7 @@ impl V2Keys {
         put: &V2Put,
         action: V2Action,
         replaced: &mut Replaced,
-    ) -> Result<V2Event, V2Refusal> {
+    ) -> Result<V2Event, V2Error> {
         check_root(path)?;
         let before = self.tree.get(path)?;
         if before.is_dir() && (action != V2Action::V2Update || !put.value.is_empty()) {
@@ -148,7 +148,7 @@ impl V2Keys {
         delete: &V2Delete,
         action: V2Action,
         replaced: &mut Replaced,
-    ) -> Result<V2Event, V2Refusal> {
+    ) -> Result<V2Event, V2Error> {
         if action == V2Action::V2Delete {
             check_root(path)?;
         }
@@ -190,13 +190,13 @@ fn event(action: V2Action, node: V2Node, previous: Option<V2Node>, silent: bool)
     V2Event { action: action.into(), node: Some(node), previous, silent }
 }
 
-fn check_root(path: &str) -> Result<(), V2Refusal> {
+fn check_root(path: &str) -> Result<(), V2Error> {
     if path == "/" { Err(V2Reason::RootReadOnly.with_cause(path)) } else { Ok(()) }
 }
 
 /// Checks `prevValue` and `prevIndex`. The error's cause shows both sides of each failed
 /// comparison.
-fn check_previous(node: &Node, value: &str, index: u64) -> Result<(), V2Refusal> {
+fn check_previous(node: &Node, value: &str, index: u64) -> Result<(), V2Error> {
     let current = node.value.as_deref().unwrap_or_default();
     let value_mismatch =
         (!value.is_empty() && value != current).then(|| format!("[{value} != {current}]"));

@@ -11,7 +11,7 @@ use prost::Message as _;
 use super::Replaced;
 use super::tree::prefix;
 use crate::api::wire::{V2Action, V2Event};
-use crate::api::{V2Reason, V2Refusal};
+use crate::api::{V2Error, V2Reason};
 use crate::store::rows::{Row, RowKey};
 
 /// The limits of the v2 event history. They must be equal on all members.
@@ -82,7 +82,7 @@ impl History {
         path: &str,
         recursive: bool,
         since: u64,
-    ) -> Result<Option<&V2Event>, V2Refusal> {
+    ) -> Result<Option<&V2Event>, V2Error> {
         let first = self.events.front().map_or(0, index);
         let Some(skipped) = since.checked_sub(first) else {
             let cause = format!("the requested history has been cleared [{first}/{since}]");

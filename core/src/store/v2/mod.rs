@@ -33,7 +33,7 @@ use super::effects::Recorder;
 use super::rows::Row;
 use super::versions::Version;
 use crate::api::wire::{V2Action, V2Change, V2Event};
-use crate::api::{Response, V2Answer, V2Refusal};
+use crate::api::{Response, V2Error, V2Response};
 
 pub use self::history::V2Limits;
 
@@ -51,7 +51,7 @@ pub struct V2Keys {
 type Replaced = Vec<(Option<Row>, Option<Row>)>;
 
 impl V2Keys {
-    pub fn get(&self, path: &str, recursive: bool) -> V2Answer {
+    pub fn get(&self, path: &str, recursive: bool) -> V2Response {
         let found = self.tree.get(path).map(|node| {
             let node = Some(self.tree.list(path, node, recursive));
             Some(V2Event { action: V2Action::V2Get.into(), node, ..V2Event::default() })
@@ -59,7 +59,7 @@ impl V2Keys {
         self.v2_response(found)
     }
 
-    pub fn event(&self, path: &str, recursive: bool, since: u64) -> V2Answer {
+    pub fn event(&self, path: &str, recursive: bool, since: u64) -> V2Response {
         let since = if since == 0 { self.index() + 1 } else { since };
         self.v2_response(self.history.find(path, recursive, since).map(Option::<&_>::cloned))
     }
@@ -104,7 +104,7 @@ impl V2Keys {
         Response::V2(Box::new(self.v2_response(outcome)))
     }
 
-    fn v2_response(&self, outcome: Result<Option<V2Event>, V2Refusal>) -> V2Answer {
-        V2Answer { index: self.index(), outcome }
+    fn v2_response(&self, outcome: Result<Option<V2Event>, V2Error>) -> V2Response {
+        V2Response { index: self.index(), outcome }
     }
 }

@@ -16,7 +16,7 @@ use prost::Message as _;
 
 use super::Replaced;
 use crate::api::wire::V2Node;
-use crate::api::{V2Reason, V2Refusal};
+use crate::api::{V2Error, V2Reason};
 use crate::store::rows::{Row, RowKey};
 
 /// The root, which always exists and has no row.
@@ -76,7 +76,7 @@ pub fn prefix(dir: &str) -> String {
 impl Tree {
     /// Looks up a node. The error's cause is the first prefix of the path that is missing or is not
     /// a directory.
-    pub fn get(&self, path: &str) -> Result<&Node, V2Refusal> {
+    pub fn get(&self, path: &str) -> Result<&Node, V2Error> {
         if path == "/" {
             return Ok(ROOT);
         }

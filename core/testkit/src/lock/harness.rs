@@ -11,7 +11,7 @@ use quorate_core::api::mvccpb::{Event, KeyValue};
 use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey};
 use quorate_core::api::v3lockpb::LockRequest;
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Failure, Refusal, Response as Applied};
+use quorate_core::api::{Failure, RequestError, Response as Applied};
 use quorate_core::lock::{LockTask, Next, QueuePosition, Request, Response};
 use quorate_core::router;
 
@@ -65,7 +65,7 @@ impl LockHarness {
         self.begin(client, Request::Campaign(CampaignRequest { name, lease, value }));
     }
 
-    pub fn apply(&mut self, action: Action) -> Result<Applied, Refusal> {
+    pub fn apply(&mut self, action: Action) -> Result<Applied, RequestError> {
         let effects = self.node.run(action);
         for written in &effects.events {
             let is_put = !written.record.view().is_tombstone();

@@ -96,10 +96,13 @@ impl Contact {
             for other in others {
                 let echo = self.echoes.get(&(other, entry.term));
                 let is_reachable = echo.is_some_and(|at| checker.now.0 - at.0 <= RECENT.0);
-                assert!(!is_reachable || change.heard.contains(&other.0), "{entry} misses {other}");
+                assert!(
+                    !is_reachable || change.active.contains(&other.0),
+                    "{entry} misses {other}"
+                );
             }
             let last = entry.index.0 - 1;
-            for other in change.in_step.into_iter().map(NodeId) {
+            for other in change.promotable.into_iter().map(NodeId) {
                 let held = checker.longest_log(other).0;
                 assert!(held >= last - last / 10, "{entry}: {other} is in step with {held}");
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_core::link::TimeoutScale;
 use quorate_core::random::Random;
 use quorate_core::startup::{
-    self, Admission, AdmissionState, HandshakeError, PeerProcesses, Refusal, Started,
+    self, Admission, AdmissionState, HandshakeError, PeerProcesses, RejectReason, Started,
 };
 use quorate_core::types::{NodeId, Term};
 use quorate_core::wal::Identity;
@@ -98,8 +98,8 @@ impl<'a> World<'a> {
             return self.results;
         }
         narrate!("a peer of an older release rejects the member, without evidence");
-        self.admission.on_refusal(peer, Refusal::Copy);
-        self.check_rejection(Refusal::Copy, false);
+        self.admission.on_refusal(peer, RejectReason::Copy);
+        self.check_rejection(RejectReason::Copy, false);
         self.results
     }
 
@@ -283,7 +283,7 @@ impl<'a> World<'a> {
         }
     }
 
-    fn check_rejection(&mut self, reason: Refusal, must_record: bool) {
+    fn check_rejection(&mut self, reason: RejectReason, must_record: bool) {
         let hello = self.draw_side(NodeId(2)).hello(IDENTITY);
         let result = self.admission.on_hello(&hello, &self.model.store);
         expect_eq!(result, Err(HandshakeError::Stale(reason)), "a handshake after the rejection");

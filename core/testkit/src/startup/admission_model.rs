@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::startup::{
-    Deferral, HandshakeError, Input, JoinReply, Refusal, Started, Verdict,
+    Deferral, HandshakeError, Input, JoinReply, RejectReason, Started, Verdict,
 };
 use quorate_core::store::Store;
 use quorate_core::types::NodeId;
@@ -24,7 +24,7 @@ pub enum State {
     Joining,
     Listening(u64),
     Admitted,
-    Rejected(Refusal),
+    Rejected(RejectReason),
 }
 
 pub struct Model<'a> {
@@ -124,7 +124,7 @@ impl<'a> Model<'a> {
     }
 
     /// Only the identity file can contradict a peer that has accepted a join request.
-    pub fn join_response(&mut self, theirs: &Side) -> Result<(), Refusal> {
+    pub fn join_response(&mut self, theirs: &Side) -> Result<(), RejectReason> {
         let ours = Side { saw_publish: false, saw_removal: false, ..self.side(theirs.id) };
         ours.refusal(theirs).map_or(Ok(()), Err)?;
         self.records.insert(theirs.id, ours.updated_record(theirs, false));
@@ -158,7 +158,7 @@ impl<'a> Model<'a> {
         let result = if theirs.id != OWN && to == IDENTITY {
             self.weigh(&ours, theirs)
         } else if theirs.id != OWN && is_related && theirs.is_forgotten_voter(&ours) {
-            Err(HandshakeError::Stale(Refusal::Replaced))
+            Err(HandshakeError::Stale(RejectReason::Replaced))
         } else {
             Err(HandshakeError::WrongRecipient)
         };
@@ -175,7 +175,7 @@ impl<'a> Model<'a> {
 
     /// The stronger objection prevails. Between equal ones, a majority of the members decides.
     fn weigh(&mut self, ours: &Side, theirs: &Side) -> Result<(), HandshakeError> {
-        let is_left_to_quorum = |reason| reason == Refusal::Seen && self.is_disposable();
+        let is_left_to_quorum = |reason| reason == RejectReason::Seen && self.is_disposable();
         let against_us = theirs.objection(ours).filter(|it| !is_left_to_quorum(it.1));
         let against_them = ours.objection(theirs);
         if let Some((strength, reason)) = against_them

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::startup::{Evidence, Hello, Introduction, Known, Refusal};
+use quorate_core::startup::{Evidence, Hello, Introduction, Known, RejectReason};
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
@@ -70,22 +70,22 @@ impl Side {
     }
 
     /// Why the identity file and the keyspace of this side show that `other` is stale.
-    pub fn refusal(&self, other: &Self) -> Option<Refusal> {
+    pub fn refusal(&self, other: &Self) -> Option<RejectReason> {
         if self.saw_removal {
-            return Some(Refusal::Removed);
+            return Some(RejectReason::Removed);
         }
         match &self.record {
-            None => (self.saw_publish && !other.has_joined).then_some(Refusal::Replaced),
+            None => (self.saw_publish && !other.has_joined).then_some(RejectReason::Replaced),
             Some(record) if self.knows_directory(other) == Some(true) => {
-                other.lineage.has_forked_from(&record.lineage).then_some(Refusal::Copy)
+                other.lineage.has_forked_from(&record.lineage).then_some(RejectReason::Copy)
             }
-            Some(record) if record.has_joined => Some(Refusal::Replaced),
+            Some(record) if record.has_joined => Some(RejectReason::Replaced),
             // Another directory's join is pending (`Seen`). One that has joined supersedes it.
-            Some(_) => (!other.has_joined).then_some(Refusal::Seen),
+            Some(_) => (!other.has_joined).then_some(RejectReason::Seen),
         }
     }
 
-    pub fn objection(&self, other: &Self) -> Option<(Priority, Refusal)> {
+    pub fn objection(&self, other: &Self) -> Option<(Priority, RejectReason)> {
         if !self.has_joined {
             return None;
         }
@@ -93,10 +93,13 @@ impl Side {
             let records = [self.knows_directory(other), other.knows_directory(self)];
             let is_earlier_cluster = records.contains(&Some(false));
             let priority = if is_earlier_cluster { Priority::Ordinary } else { Priority::Forced };
-            return Some((priority, Refusal::Removed));
+            return Some((priority, RejectReason::Removed));
         }
-        match self.refusal(other).or(self.is_forgotten_voter(other).then_some(Refusal::Copy))? {
-            Refusal::Copy => Some((Priority::LaterStart, Refusal::Copy)),
+        match self
+            .refusal(other)
+            .or(self.is_forgotten_voter(other).then_some(RejectReason::Copy))?
+        {
+            RejectReason::Copy => Some((Priority::LaterStart, RejectReason::Copy)),
             reason => Some((Priority::Ordinary, reason)),
         }
     }

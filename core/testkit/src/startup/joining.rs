@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::random::Random;
-use quorate_core::startup::{Input, JoinReply, Refusal, Verdict};
+use quorate_core::startup::{Input, JoinReply, RejectReason, Verdict};
 use quorate_core::types::{NodeId, Ticks};
 
 use super::OWN;
@@ -39,8 +39,8 @@ impl Joining {
 
     pub fn draw_input(&self, random: &mut Random) -> Input {
         let peer = NodeId(2 + random.below(MAX_ID - 1));
-        let certain = [Refusal::Replaced, Refusal::Copy, Refusal::Removed];
-        let refused = JoinReply::Refused(mostly(random, Refusal::Seen, 4, &certain));
+        let certain = [RejectReason::Replaced, RejectReason::Copy, RejectReason::Removed];
+        let refused = JoinReply::Refused(mostly(random, RejectReason::Seen, 4, &certain));
         let accepted =
             JoinReply::Remembered { founder: !one_in(random, 4), joined: one_in(random, 2) };
         match random.below(10) {
@@ -81,7 +81,7 @@ impl Joining {
                     initial += usize::from(founder);
                     running += usize::from(joined);
                 }
-                JoinReply::Refused(Refusal::Seen) => refusing += 1,
+                JoinReply::Refused(RejectReason::Seen) => refusing += 1,
                 JoinReply::Refused(reason) => return Some(Verdict::Refuse(reason)),
                 JoinReply::CannotTell => {}
             }
@@ -93,7 +93,7 @@ impl Joining {
             return Some(Verdict::Join);
         }
         let is_hopeless = refusing > 0 && !is_majority(self.peers.len() - refusing);
-        is_hopeless.then_some(Verdict::Refuse(Refusal::Replaced))
+        is_hopeless.then_some(Verdict::Refuse(RejectReason::Replaced))
     }
 
     fn tick(&mut self, ticks: Ticks) -> Vec<NodeId> {

@@ -12,7 +12,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Caller, Command, Configuration, Publish};
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request::RequestOutcome;
@@ -74,11 +74,11 @@ impl Node {
         effects
     }
 
-    pub fn execute(&mut self, action: Action) -> Result<Response, Refusal> {
+    pub fn execute(&mut self, action: Action) -> Result<Response, RequestError> {
         outcome(&self.run(action))
     }
 
-    pub fn try_put(&mut self, put: PutRequest) -> Result<PutResponse, Refusal> {
+    pub fn try_put(&mut self, put: PutRequest) -> Result<PutResponse, RequestError> {
         match self.execute(Action::Put(put))? {
             Response::Put(response) => Ok(response),
             other => panic!("a put answered {other:?}"),
@@ -97,19 +97,19 @@ impl Node {
         }
     }
 
-    pub fn compact(&mut self, revision: i64) -> Result<Response, Refusal> {
+    pub fn compact(&mut self, revision: i64) -> Result<Response, RequestError> {
         self.execute(Action::Compact(CompactionRequest { revision, physical: false }))
     }
 
     /// Runs one step of removing compacted history.
-    pub fn sweep(&mut self, budget: usize) -> Left {
+    pub fn remove_compacted(&mut self, budget: usize) -> Left {
         narrate!("{}: remove compacted history, with budget {budget}", self.name);
-        let swept = self.store.sweep(budget);
+        let swept = self.store.remove_compacted(budget);
         self.image.push(swept.rows);
         swept.left
     }
 
-    pub fn txn(&mut self, txn: TxnRequest) -> Result<TxnResponse, Refusal> {
+    pub fn txn(&mut self, txn: TxnRequest) -> Result<TxnResponse, RequestError> {
         match self.execute(Action::Txn(txn))? {
             Response::Txn(response) => Ok(response),
             other => panic!("a transaction answered {other:?}"),
@@ -134,7 +134,7 @@ impl Node {
 }
 
 /// Returns the only response in `effects`.
-pub fn outcome(effects: &Effects) -> Result<Response, Refusal> {
+pub fn outcome(effects: &Effects) -> Result<Response, RequestError> {
     match &effects.answers[..] {
         [(_, RequestOutcome::Applied(outcome))] => outcome.clone(),
         other => panic!("expected one response: {other:?}"),
@@ -194,7 +194,7 @@ pub fn publish(id: u64, name: &str) -> Action {
 }
 
 /// Reads in one step.
-pub fn read(store: &Store, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+pub fn read(store: &Store, request: &RangeRequest) -> Result<RangeResponse, RequestError> {
     read_in_steps(store, request, usize::MAX)
 }
 
@@ -202,7 +202,7 @@ pub fn read_in_steps(
     store: &Store,
     request: &RangeRequest,
     budget: usize,
-) -> Result<RangeResponse, Refusal> {
+) -> Result<RangeResponse, RequestError> {
     let mut cursor = None;
     loop {
         match store.range(request, cursor, budget)? {
@@ -243,7 +243,7 @@ pub fn read_txn(
     store: &Store,
     request: &TxnRequest,
     budget: usize,
-) -> Result<TxnResponse, Refusal> {
+) -> Result<TxnResponse, RequestError> {
     let mut cursor = None;
     loop {
         match store.read_txn(request, cursor, budget)? {

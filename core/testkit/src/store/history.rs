@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::feature::FeatureLevel;
 use quorate_core::random::Random;
 use quorate_core::request::{MAX_TXN_OPS, TxnKind, check_txn, check_txn_at, txn_kind};
@@ -86,12 +86,12 @@ impl Trial {
                 16 => self.read_across_compaction(),
                 17 if self.draw.one_in(3) => self.restart(),
                 18 => self.archive(),
-                _ => self.sweep(),
+                _ => self.remove_compacted(),
             }
             self.compare();
         }
         self.check_backup();
-        while self.sweeping.sweep(7) == Left::More {}
+        while self.sweeping.remove_compacted(7) == Left::More {}
         self.check_retained_rows();
         let changes: BTreeSet<_> = self.model.past.iter().map(|it| (it.0, &it.2)).collect();
         self.seen.keys_changed_twice = self.model.past.len() - changes.len();
@@ -133,7 +133,8 @@ impl Trial {
             self.draw.add_open_deletes(&mut txn);
         }
         let repeating = [&txn.success, &txn.failure].map(|list| repeats(list, &self.draw.keys));
-        let expected = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
+        let expected =
+            if repeating == [false; 2] { Ok(()) } else { Err(RequestError::DuplicateKey) };
         narrate!("validate {}", brief(&txn));
         expect_eq!(check_txn(&txn, MAX_TXN_OPS), expected, "the validation of {}", brief(&txn));
         let is_valid = !conflicts(&txn.success) && !conflicts(&txn.failure);
@@ -192,10 +193,10 @@ impl Trial {
         }
     }
 
-    fn sweep(&mut self) {
+    fn remove_compacted(&mut self) {
         let before = self.sweeping.store.size_in_use();
         let budget = 1 + self.draw.random.below(4) as usize;
-        self.sweeping.sweep(budget);
+        self.sweeping.remove_compacted(budget);
         self.seen.removed += usize::from(self.sweeping.store.size_in_use() < before);
     }
 
@@ -219,7 +220,7 @@ impl Trial {
             Step::Done(response) => response,
             Step::More(_) => unreachable!(),
         });
-        if !(is_replaced && self.model.mark > Some(at) && reply == Err(Refusal::Compacted)) {
+        if !(is_replaced && self.model.mark > Some(at) && reply == Err(RequestError::Compacted)) {
             expect_eq!(reply, expected, "in {steps} steps, the response to {}", brief(&request));
             self.seen.reads_across_compaction += usize::from(steps > 1);
         }
@@ -266,7 +267,7 @@ impl Trial {
         let Ok(HashStep::Done(found)) = step else {
             let lacks_history = is_replaced && self.model.mark > Some(compacted);
             assert!(lacks_history, "it was begun in time: {step:?}");
-            return expect_eq!(step.err(), Some(Refusal::Compacted), "the error of HashKV");
+            return expect_eq!(step.err(), Some(RequestError::Compacted), "the error of HashKV");
         };
         expect_eq!(
             found,
@@ -287,7 +288,7 @@ impl Trial {
         self.act(&Action::Put(put));
         self.compact();
         self.restart();
-        while self.sweeping.sweep(7) == Left::More {}
+        while self.sweeping.remove_compacted(7) == Left::More {}
         true
     }
 
@@ -299,7 +300,7 @@ impl Trial {
         let revision = self.model.revision;
         self.act(&Action::Compact(CompactionRequest { revision, physical: false }));
         for _ in 0..3 {
-            self.seen.pinned += usize::from(self.sweeping.sweep(9) == Left::Pinned);
+            self.seen.pinned += usize::from(self.sweeping.remove_compacted(9) == Left::Pinned);
         }
     }
 
@@ -396,7 +397,7 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     if from < compact_revision {
         expect_eq!(
             store.events(from, i64::MAX, budget, all_events),
-            Err(Refusal::Compacted),
+            Err(RequestError::Compacted),
             "the events of a compacted revision"
         );
         return;
@@ -450,9 +451,9 @@ fn check_hash(store: &Store, model: &Model, revision: i64, budget: usize) {
     };
     let at = if revision == 0 { model.revision } else { revision };
     let expected = if revision > model.revision {
-        Err(Refusal::FutureRevision)
+        Err(RequestError::FutureRevision)
     } else if model.mark.is_some_and(|compact_revision| at < compact_revision) {
-        Err(Refusal::Compacted)
+        Err(RequestError::Compacted)
     } else {
         let (compacted, current) = (model.mark.unwrap_or(-1), model.revision);
         Ok(KvHash { hash: model.hash_kv(at), revision: at, compacted, current })

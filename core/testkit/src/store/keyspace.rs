@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::random::Random;
 
 use crate::narration::brief;
@@ -18,7 +18,7 @@ use crate::store::harness::{
 use crate::store::model::Model;
 
 /// Applies a command to the model, and returns the expected response.
-fn expect(model: &mut Model, action: &Action) -> Result<Response, Refusal> {
+fn expect(model: &mut Model, action: &Action) -> Result<Response, RequestError> {
     match action {
         Action::Put(put) => model.put(put).map(Response::Put),
         Action::DeleteRange(delete) => Ok(Response::DeleteRange(model.delete(delete))),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{LeaseCheckpoint, LeaseEnd, LeaseRemaining};
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::random::Random;
 use quorate_core::types::LeaseId;
 
@@ -101,7 +101,7 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
             if known.is_some() {
                 return expect_eq!(
                     response,
-                    Err(Refusal::LeaseExists),
+                    Err(RequestError::LeaseExists),
                     "the response to a second grant"
                 );
             }
@@ -115,7 +115,7 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
             let response = node.execute(revoke(id));
             expect_eq!(response.is_ok(), known.is_some(), "whether the revocation succeeds");
             assert!(
-                response.is_ok() || response == Err(Refusal::LeaseNotFound),
+                response.is_ok() || response == Err(RequestError::LeaseNotFound),
                 "the response is {response:?}; expected success or LeaseNotFound"
             );
             model.end(id);
@@ -155,7 +155,7 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
             Ok(_) => model.put(key, Some(id)),
             Err(error) => expect_eq!(
                 (error, known),
-                (Refusal::LeaseNotFound, None),
+                (RequestError::LeaseNotFound, None),
                 "the error, and the model's lease"
             ),
         },

@@ -40,7 +40,7 @@ pub fn world(seed: u64) {
         let compact_revision = newest.saturating_sub(1 + random.below(3));
         if compact_revision > oldest {
             node.compact(compact_revision.cast_signed()).unwrap();
-            while node.sweep(100) == Left::More {}
+            while node.remove_compacted(100) == Left::More {}
             oldest = compact_revision;
         }
         for revision in oldest..=newest {

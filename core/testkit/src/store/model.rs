@@ -14,7 +14,7 @@ use quorate_core::api::etcdserverpb::{
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::api::{KeyRange, Refusal};
+use quorate_core::api::{KeyRange, RequestError};
 
 /// A change: its main and sub revision, the key, and the new key-value (`None` for a delete).
 pub type Change = (i64, u64, Bytes, Option<KeyValue>);
@@ -65,21 +65,21 @@ impl Model {
         self.wrote = true;
     }
 
-    pub fn put(&mut self, put: &PutRequest) -> Result<PutResponse, Refusal> {
+    pub fn put(&mut self, put: &PutRequest) -> Result<PutResponse, RequestError> {
         self.wrote = false;
         if put.lease != 0 {
-            return Err(Refusal::LeaseNotFound);
+            return Err(RequestError::LeaseNotFound);
         }
         self.check_put(put)?;
         Ok(self.run_put(put))
     }
 
-    fn check_put(&self, put: &PutRequest) -> Result<(), Refusal> {
+    fn check_put(&self, put: &PutRequest) -> Result<(), RequestError> {
         let missing = !self.at(self.revision).contains_key(&put.key);
         if missing && (put.ignore_lease || put.ignore_value) {
-            return Err(Refusal::KeyNotFound);
+            return Err(RequestError::KeyNotFound);
         }
-        if put.lease != 0 { Err(Refusal::LeaseNotFound) } else { Ok(()) }
+        if put.lease != 0 { Err(RequestError::LeaseNotFound) } else { Ok(()) }
     }
 
     fn run_put(&mut self, put: &PutRequest) -> PutResponse {
@@ -118,24 +118,24 @@ impl Model {
         DeleteRangeResponse { header: self.header(), deleted, prev_kvs }
     }
 
-    pub fn compact(&mut self, revision: i64) -> Result<CompactionResponse, Refusal> {
+    pub fn compact(&mut self, revision: i64) -> Result<CompactionResponse, RequestError> {
         if revision < 0 || self.mark.is_some_and(|compacted| revision <= compacted) {
-            return Err(Refusal::Compacted);
+            return Err(RequestError::Compacted);
         }
         if revision > self.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(RequestError::FutureRevision);
         }
         self.mark = Some(revision);
         Ok(CompactionResponse { header: self.header() })
     }
 
-    pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+    pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, RequestError> {
         if request.revision > self.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(RequestError::FutureRevision);
         }
         let at = if request.revision <= 0 { self.revision } else { request.revision };
         if self.mark.is_some_and(|compacted| at < compacted) {
-            return Err(Refusal::Compacted);
+            return Err(RequestError::Compacted);
         }
         let range = KeyRange::new(&request.key, &request.range_end);
         let found = self.at(at);
@@ -167,7 +167,7 @@ impl Model {
         Ok(RangeResponse { header: self.header(), kvs, more, count })
     }
 
-    pub fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    pub fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, RequestError> {
         self.wrote = false;
         let path = self.decide(txn);
         self.check(txn, &path)?;
@@ -192,16 +192,16 @@ impl Model {
         Path { succeeded, nested: nested.collect() }
     }
 
-    fn check(&self, txn: &TxnRequest, path: &Path) -> Result<(), Refusal> {
+    fn check(&self, txn: &TxnRequest, path: &Path) -> Result<(), RequestError> {
         for (op, nested) in taken(txn, path.succeeded).iter().zip(&path.nested) {
             match op.request.as_ref().unwrap() {
                 Op::RequestRange(range) if range.revision > self.revision => {
-                    return Err(Refusal::FutureRevision);
+                    return Err(RequestError::FutureRevision);
                 }
                 Op::RequestRange(range) => {
                     let below = range.revision < self.mark.unwrap_or(-1);
                     if range.revision != 0 && below {
-                        return Err(Refusal::Compacted);
+                        return Err(RequestError::Compacted);
                     }
                 }
                 Op::RequestPut(put) => self.check_put(put)?,

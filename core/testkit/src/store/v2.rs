@@ -3,13 +3,13 @@
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Change, V2Delete, V2Put};
-use quorate_core::api::{Response, V2Answer};
+use quorate_core::api::{Response, V2Response};
 use quorate_core::random::Random;
 use quorate_core::store::v2_path;
 
 use crate::store::harness::{Node, load};
 
-pub fn apply_change(node: &mut Node, path: &str, change: Change) -> V2Answer {
+pub fn apply_change(node: &mut Node, path: &str, change: Change) -> V2Response {
     let change = V2Change { path: v2_path(path), change: Some(change) };
     match node.execute(Action::V2Change(change)).unwrap() {
         Response::V2(response) => *response,

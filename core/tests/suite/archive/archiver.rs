@@ -47,7 +47,7 @@ fn a_base_releases_compacted_history_before_the_quota() {
         let compact = Action::Compact(CompactionRequest { revision, physical: false });
         member.apply(bucket, [Action::Put(put("key", &"x".repeat(500))), compact]);
         assert!(member.store.size_in_use() < 10_000);
-        pinned += u32::from(member.store.sweep(100).left == Left::Pinned);
+        pinned += u32::from(member.store.remove_compacted(100).left == Left::Pinned);
     }
     bucket.is_down = false;
     member.wait(bucket, 5);
@@ -65,7 +65,7 @@ fn a_nearly_full_store_completes_its_base_if_it_hardly_grows() {
     let mut member = member.restart(bucket, config);
     member.write(bucket, "aa");
     member.apply(bucket, [Action::Compact(CompactionRequest { revision: 4, physical: false })]);
-    assert!(member.store.sweep(100).left == Left::Pinned);
+    assert!(member.store.remove_compacted(100).left == Left::Pinned);
     bucket.is_down = false;
     member.wait(bucket, 10);
     assert_eq!(bucket.revisions().last(), Some(&(2, 4)));

@@ -7,7 +7,7 @@ use crc32c::{crc32c, crc32c_append};
 use quorate_core::archive::{Report, Target};
 use quorate_core::types::{ClusterId, Index, NodeId};
 use quorate_core::wal::Identity;
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 
 use super::format::stored;
 use super::{Bucket, Member, config};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_core::store::{BackupStep, Database, Restoration, Store, Summary, blocking};
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 
 use super::rows::{exercise, stores};
 

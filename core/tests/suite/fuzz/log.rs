@@ -2,7 +2,7 @@
 
 use quorate_core::types::{HardState, Index, LogId};
 use quorate_core::wal::{Damage, Found, Layout, Recovered, SECTOR, owner, plan_repair, recover};
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 use quorate_testkit::wal::disk::Disk;
 use quorate_testkit::wal::model::{EntrySizes, Model, entry, grown, reopen, run, write};
 

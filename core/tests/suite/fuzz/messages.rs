@@ -15,7 +15,7 @@ use quorate_core::raft::{self, Custom, Envelope, Message, RoleKind};
 use quorate_core::random::Random;
 use quorate_core::request::{changes_members, publishes, requester_of};
 use quorate_core::types::{NodeId, Ticks};
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 use quorate_testkit::single_member::SingleMember;
 use quorate_testkit::store::generator::Draw;
 use quorate_testkit::store::harness::{configuration, publish};

@@ -12,7 +12,7 @@ use quorate_core::api::wire::{AuthCommand, V2Change, V2Put, v2_change};
 use quorate_core::digest::Digest;
 use quorate_core::store::{Loader, Reader, Store, blocking};
 use quorate_core::types::ClusterId;
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 use quorate_testkit::store::harness::{
     Disk, Node, all, configuration, delete, entry, load, publish, put, read,
 };
@@ -58,7 +58,7 @@ pub fn stores() -> Vec<Node> {
         let mut node = filled();
         if swept > 0 {
             node.compact(5).unwrap();
-            node.sweep(swept);
+            node.remove_compacted(swept);
         }
         if enables_auth {
             let change = Some(Change::Enable(AuthEnableRequest {}));
@@ -142,7 +142,7 @@ pub fn exercise(mut store: Store) {
         let mut entry = entry(next, Some(action));
         entry.term = entry.term.max(store.applied().term);
         store.apply(&[entry]);
-        store.sweep(usize::MAX);
+        store.remove_compacted(usize::MAX);
     }
 }
 

@@ -10,7 +10,7 @@ use quorate_core::store::v2_path;
 use quorate_core::types::Ticks;
 use quorate_core::version::Release;
 use quorate_core::wal::{Layout, ReadDisk, owner, recover};
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 use quorate_testkit::wal::disk::Disk;
 
 fn read(text: &[u8]) -> Result<Option<Roster>, String> {

@@ -21,7 +21,7 @@ use quorate_core::api::etcdserverpb::{
     self, DeleteRangeRequest, PutRequest, RequestOp, ResponseHeader, TxnRequest, request_op,
 };
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::member::{Config, Input, Member, Output, View};
 use quorate_core::raft::{self, Entry, Envelope};
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request, RequestOutcome};
@@ -366,7 +366,7 @@ impl Node {
             }
             _ => Ok(Request::Read),
         };
-        Ok(Input::Request(id, request.map_err(|error: Refusal| error.to_string())?))
+        Ok(Input::Request(id, request.map_err(|error: RequestError| error.to_string())?))
     }
 
     /// Builds one transaction from several puts.

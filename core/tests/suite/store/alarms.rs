@@ -8,7 +8,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::LeaseEnd;
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::router::{DEFAULT_QUOTA, QuotaHistory, WriteCapacity, quota};
 use quorate_core::types::NodeId;
 use quorate_testkit::store::harness::{Node, delete, load, outcome, put};
@@ -48,7 +48,7 @@ fn an_alarm_blocks_only_its_commands_until_disarmed() {
         (Action::Compact(CompactionRequest { revision: 2, physical: false }), true, false),
         (Action::LeaseEnd(LeaseEnd { id: 2, since: 3 }), true, true),
     ];
-    for (kind, error) in [(NOSPACE, Refusal::NoSpace), (CORRUPT, Refusal::Corrupt)] {
+    for (kind, error) in [(NOSPACE, RequestError::NoSpace), (CORRUPT, RequestError::Corrupt)] {
         for (command, under_nospace, under_corrupt) in &commands {
             let mut node = Node::new();
             node.put("a", "1");

@@ -137,7 +137,7 @@ fn results_do_not_depend_on_the_cache_and_no_step_exposes_half_an_entry() {
             let action = draw_action(&mut draw, plain.store.revision());
             let mut step = cached.apply(action.clone(), |cached| {
                 suspensions += 1;
-                assert_eq!(cached.node.sweep(2), plain.sweep(2));
+                assert_eq!(cached.node.remove_compacted(2), plain.remove_compacted(2));
                 cached.evict();
                 assert_same(&cached.node.store, &plain.store, &mut draw);
                 assert_same(&load(&cached.node.disk).unwrap(), &plain.store, &mut draw);

@@ -5,7 +5,7 @@ use prost::Message as _;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use quorate_core::api::wire::Command;
-use quorate_core::api::{Failure, Refusal, Unavailable};
+use quorate_core::api::{Failure, RequestError, Unavailable};
 use quorate_core::feature::{FeatureLevel, ReportedLevels};
 use quorate_core::request::{self, RequestLimits, check_txn, check_txn_at};
 use quorate_core::router::{Call, Limits, Next, Request, Route, WriteCapacity};
@@ -55,7 +55,7 @@ fn level_1_accepts_the_put_delete_overlaps_that_etcd_accepts() {
         (vec![put_b(), nested(delete_b())], false),
     ] {
         let txn = then(list);
-        assert_eq!(check_txn(&txn, 9), Err(Refusal::DuplicateKey), "{txn:?}");
+        assert_eq!(check_txn(&txn, 9), Err(RequestError::DuplicateKey), "{txn:?}");
         assert_eq!(check_txn_at(&txn, 9, NEW).is_ok(), is_valid, "{txn:?}");
     }
 }
@@ -94,7 +94,7 @@ fn the_first_use_needs_the_support_of_all_members() {
     let mut node = Node::new();
     node.run(configuration(&[1, 2, 3]));
     let (old, unknown) =
-        (Err(Refusal::DuplicateKey.into()), Err(Unavailable::UnknownRelease.into()));
+        (Err(RequestError::DuplicateKey.into()), Err(Unavailable::UnknownRelease.into()));
     assert_eq!(propose(&node.store, replace_all(), &[NEW, BASE, NEW]), old);
     assert_eq!(propose(&node.store, replace_all(), &[NEW, BASE]), old);
     assert_eq!(propose(&node.store, replace_all(), &[NEW, NEW]), unknown);
@@ -131,7 +131,7 @@ fn a_restored_backup_has_the_level_that_its_history_needs() {
     for (revision, level) in [(3, NEW), (4, BASE)] {
         node.put("c", "v");
         node.compact(revision).unwrap();
-        while node.sweep(1) == Left::More {}
+        while node.remove_compacted(1) == Left::More {}
         assert_eq!(node.store.feature_level(), NEW);
         assert_eq!(restored(&node).feature_level(), level);
         assert_eq!(backup::hash(&restored(&node)), backup::hash(&node.store));

@@ -1,6 +1,6 @@
 //! MVCC history, compaction and HashKV.
 
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::compare::CompareResult;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
@@ -56,7 +56,7 @@ fn compaction_removes_all_obsolete_rows_of_a_large_store() {
         }
         let expected = node.range(&all());
         node.compact(node.store.revision()).unwrap();
-        while node.sweep(100) == Left::More {
+        while node.remove_compacted(100) == Left::More {
             assert_eq!(node.range(&RangeRequest { limit: 1, ..all() }).count, expected.count);
         }
         assert_eq!(node.range(&all()), expected);
@@ -79,14 +79,14 @@ fn incremental_reads_fail_or_restart_if_the_store_is_replaced() {
     }
     after.put("a", "2");
     after.compact(after.store.revision()).unwrap();
-    assert_eq!(after.sweep(100), Left::Nothing);
+    assert_eq!(after.remove_compacted(100), Left::Nothing);
 
     let range = RequestOp { request: Some(Op::RequestRange(all())) };
     let txn = TxnRequest { success: vec![range], ..TxnRequest::default() };
     let Ok(Step::More(read)) = before.store.range(&all(), None, 1) else { panic!("three keys") };
     let Ok(TxnStep::More(reads)) = before.store.read_txn(&txn, None, 1) else { panic!("as many") };
     let Ok(HashStep::More(hashes)) = before.store.hash_kv(0, None, 1) else { panic!("as many") };
-    let compacted = Some(Refusal::Compacted);
+    let compacted = Some(RequestError::Compacted);
     assert_eq!(after.store.range(&all(), Some(read), 1).err(), compacted);
     let restarted = after.store.read_txn(&txn, Some(reads), 9);
     let Ok(TxnStep::Done(restarted)) = restarted else { panic!("the transaction must restart") };
@@ -110,8 +110,8 @@ fn a_hash_fails_if_the_replacing_store_lacks_older_history() {
     let same = after.store.hash_kv(0, first_step(), 9);
     assert!(matches!(same, Ok(HashStep::Done(hash)) if hash == whole), "{same:?}");
     after.compact(after.store.revision() - 1).unwrap();
-    assert_eq!(after.sweep(100), Left::Nothing);
-    assert_eq!(after.store.hash_kv(0, first_step(), 9).err(), Some(Refusal::Compacted));
+    assert_eq!(after.remove_compacted(100), Left::Nothing);
+    assert_eq!(after.store.hash_kv(0, first_step(), 9).err(), Some(RequestError::Compacted));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_compare_restarts_if_the_replacing_store_lacks_its_revision() {
     let Ok(TxnStep::More(cursor)) = before.store.read_txn(&txn, None, 1) else { panic!("3 keys") };
     after.put("c", "2");
     after.compact(after.store.revision()).unwrap();
-    assert_eq!(after.sweep(100), Left::Nothing);
+    assert_eq!(after.remove_compacted(100), Left::Nothing);
     let Ok(TxnStep::Done(restarted)) = after.store.read_txn(&txn, Some(cursor), 9) else {
         panic!("it ends")
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::store::{Fact, Span};
 use quorate_core::types::{Index, LeaseId, LeaseLife, Seconds};
 use quorate_testkit::store::harness::{Disk, Node, delete, load, put};
@@ -56,7 +56,7 @@ fn a_transaction_moves_keys_between_leases() {
     node.run(txn(vec![put_in("a", -2), put_in("b", 0), free]));
     assert_eq!((held(&node, 1), held(&node, -2)), (String::new(), "a".into()));
     let rejected = node.execute(txn(vec![put_in("b", 1), put_in("d", 9)]));
-    assert_eq!(rejected, Err(Refusal::LeaseNotFound));
+    assert_eq!(rejected, Err(RequestError::LeaseNotFound));
     assert_eq!((held(&node, 1), held(&node, -2)), (String::new(), "a".into()), "nothing is done");
     node.flush();
     assert_eq!(held(&Node { store: load(&node.disk).unwrap(), ..node }, -2), "a");
@@ -213,5 +213,5 @@ fn ids_that_the_server_chooses_are_positive_and_differ() {
         lease_grant(id, grant, Seconds(2), MAX_REQUEST_BYTES).err()
     };
     assert_eq!(longest(MAX_TTL.0), None);
-    assert_eq!(longest(MAX_TTL.0 + 1), Some(Refusal::LeaseTtlTooLarge));
+    assert_eq!(longest(MAX_TTL.0 + 1), Some(RequestError::LeaseTtlTooLarge));
 }

@@ -1,7 +1,7 @@
 //! Which membership changes are rejected, and with which of etcd's errors (CL-5 to CL-11).
 
-use Refusal::{LearnerNotReady, MemberNotFound, NotEnoughStarted, NotLearner, Unhealthy};
-use quorate_core::api::Refusal;
+use RequestError::{LearnerNotReady, MemberNotFound, NotEnoughStarted, NotLearner, Unhealthy};
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::MemberChange;
 use quorate_core::api::wire::command::Action;
@@ -32,7 +32,7 @@ fn add(id: u64, is_learner: bool) -> Change {
 
 /// Applies a change and returns its immediate result. A voter's removal gets its response only once
 /// it takes effect.
-fn apply_change(node: &mut Node, change: MemberChange) -> Result<(), Refusal> {
+fn apply_change(node: &mut Node, change: MemberChange) -> Result<(), RequestError> {
     match &node.run(Action::MemberChange(change)).answers[..] {
         [] => Ok(()),
         [(_, RequestOutcome::Applied(outcome))] => outcome.clone().map(drop),
@@ -40,9 +40,15 @@ fn apply_change(node: &mut Node, change: MemberChange) -> Result<(), Refusal> {
     }
 }
 
-fn change(change: Change, strict: bool, heard: &[u64]) -> MemberChange {
-    let heard = heard.to_vec();
-    MemberChange { change: Some(change), strict, most_learners: 1, heard, in_step: vec![LEARNER] }
+fn change(change: Change, strict: bool, active: &[u64]) -> MemberChange {
+    let active = active.to_vec();
+    MemberChange {
+        change: Some(change),
+        strict,
+        most_learners: 1,
+        active,
+        promotable: vec![LEARNER],
+    }
 }
 
 /// Peers use this to detect a member that returns with an empty disk.
@@ -56,7 +62,7 @@ fn the_store_records_which_members_have_published() {
 /// A change that could cost the quorum is rejected, unless the strict check is disabled.
 #[test]
 fn strict_changes_keep_a_quorum() {
-    for (voters, started, heard, requested, expected) in [
+    for (voters, started, active, requested, expected) in [
         // The fourth voter has not started, so the other three must have.
         (3, 3, &[1, 2, 3][..], add(4, false), Ok(())),
         (3, 2, &[1, 2, 3], add(4, false), Err(NotEnoughStarted)),
@@ -82,9 +88,9 @@ fn strict_changes_keep_a_quorum() {
         (2, 0, &[1], Change::Promote(LEARNER), Err(NotEnoughStarted)),
     ] {
         let result = |strict| {
-            apply_change(&mut cluster(voters, started), change(requested.clone(), strict, heard))
+            apply_change(&mut cluster(voters, started), change(requested.clone(), strict, active))
         };
-        let case = format!("{started} of {voters} started, {heard:?} heard, {requested:?}");
+        let case = format!("{started} of {voters} started, {active:?} active, {requested:?}");
         assert_eq!(result(true), expected, "{case}");
         let is_last = voters == 1 && requested == Change::Remove(1);
         let lax = if is_last { Err(NotEnoughStarted) } else { Ok(()) };
@@ -103,17 +109,17 @@ fn invalid_membership_changes_are_rejected() {
         (Change::Remove(7), Err(MemberNotFound)),
         (Change::Promote(7), Err(MemberNotFound)),
         (Change::Promote(1), Err(NotLearner)),
-        (add(1, false), Err(Refusal::MemberExists)),
-        (add(7, true), Err(Refusal::TooManyLearners)),
+        (add(1, false), Err(RequestError::MemberExists)),
+        (add(7, true), Err(RequestError::TooManyLearners)),
         (update(7, 7), Err(MemberNotFound)),
-        (update(1, 2), Err(Refusal::PeerUrlsExist)),
+        (update(1, 2), Err(RequestError::PeerUrlsExist)),
         (update(1, 1), Ok(())),
         (Change::Remove(LEARNER), Ok(())),
     ] {
         let result = apply_change(&mut cluster(3, 3), change(requested.clone(), true, &[1, 2, 3]));
         assert_eq!(result, expected, "{requested:?}");
     }
-    let early = MemberChange { in_step: vec![], ..change(Change::Promote(LEARNER), false, &[]) };
+    let early = MemberChange { promotable: vec![], ..change(Change::Promote(LEARNER), false, &[]) };
     assert_eq!(apply_change(&mut cluster(3, 3), early), Err(LearnerNotReady));
 }
 

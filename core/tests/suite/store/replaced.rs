@@ -1,7 +1,7 @@
 //! Reads that continue after a snapshot has replaced their store.
 
 use prost::Message;
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest};
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
@@ -32,7 +32,7 @@ fn a_read_does_not_continue_in_a_snapshot_from_the_middle_of_a_sweep() {
     put(&mut leader, "b");
     put(&mut leader, "c");
     apply(&mut leader, Action::Compact(CompactionRequest { revision: 5, physical: false }));
-    let swept = leader.sweep(3);
+    let swept = leader.remove_compacted(3);
     assert_eq!((swept.rows.len(), swept.left), (1, Left::More));
 
     let mut reader = Reader::new(ClusterId(1), Loader::new());
@@ -43,7 +43,7 @@ fn a_read_does_not_continue_in_a_snapshot_from_the_middle_of_a_sweep() {
         )
         .unwrap();
     let installed = reader.finish(leader.applied()).unwrap();
-    assert_eq!(installed.range(&all, Some(range), 10).unwrap_err(), Refusal::Compacted);
-    assert_eq!(installed.hash_kv(0, Some(hash), 10).unwrap_err(), Refusal::Compacted);
+    assert_eq!(installed.range(&all, Some(range), 10).unwrap_err(), RequestError::Compacted);
+    assert_eq!(installed.hash_kv(0, Some(hash), 10).unwrap_err(), RequestError::Compacted);
     assert!(installed.range(&all, None, 10).is_ok() && installed.hash_kv(0, None, 10).is_ok());
 }

@@ -18,7 +18,7 @@ fn compact(cached: &mut Cached) {
 }
 
 fn sweep(cached: &mut Cached, budget: usize, usable: u64) -> Left {
-    let (swept, spill) = cached.node.store.sweep_retaining(budget, usable);
+    let (swept, spill) = cached.node.store.remove_or_retain_compacted(budget, usable);
     spill.run();
     cached.node.image.push(swept.rows);
     cached.evict();

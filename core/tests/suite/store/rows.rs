@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::random::Random;
@@ -324,14 +324,14 @@ fn the_backend_loads_after_every_compaction_step() {
         node.compact(compacted).unwrap();
         let mut left = Left::More;
         while left == Left::More {
-            left = node.sweep(3);
+            left = node.remove_compacted(3);
             node.flush();
             let mut store = load(&node.disk).unwrap();
             assert_eq!((store.revision(), store.compact_revision()), (whole.revision(), compacted));
             assert_eq!(store.full_hash(), node.store.full_hash());
             for revision in 1..=whole.revision() {
                 let request = RangeRequest { revision, ..all() };
-                let below = Err(Refusal::Compacted);
+                let below = Err(RequestError::Compacted);
                 let expected = if revision < compacted { below } else { read(&whole, &request) };
                 assert_eq!(
                     read(&store, &request),
@@ -339,7 +339,7 @@ fn the_backend_loads_after_every_compaction_step() {
                     "mark {compacted}, revision {revision}"
                 );
             }
-            while store.sweep(5).left == Left::More {}
+            while store.remove_compacted(5).left == Left::More {}
             assert!(!store.has_pending_compaction());
             assert_eq!(store.full_hash(), node.store.full_hash());
         }

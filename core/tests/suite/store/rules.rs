@@ -5,7 +5,7 @@ use prost::Message;
 use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_core::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{Index, LogId, Term};
 use quorate_testkit::store::harness::{
@@ -93,7 +93,7 @@ fn kv_7_keys_are_ordered_as_unsigned_bytes_and_never_empty() {
     let found: Vec<Vec<u8>> = node.range(&all()).kvs.iter().map(|kv| kv.key.to_vec()).collect();
     let expected: [&[u8]; 6] = [&[0], &[0, 0], &[0x7f, 0xff], &[0x80], &[0x80, 0], &[0xff]];
     assert_eq!(found, expected);
-    assert_eq!(read(&node.store, &one("")).unwrap_err(), Refusal::EmptyKey);
+    assert_eq!(read(&node.store, &one("")).unwrap_err(), RequestError::EmptyKey);
 }
 
 #[test]
@@ -129,8 +129,11 @@ fn kv_10_past_revisions_are_readable_and_future_ones_are_rejected() {
     assert_eq!(node.range(&at(2, one("a"))).kvs[0].value, "1");
     assert_eq!(node.range(&at(1, one("a"))).count, 0);
     for future in [4, i64::MAX] {
-        assert_eq!(read(&node.store, &at(future, one("a"))), Err(Refusal::FutureRevision));
-        assert_eq!(read(&node.store, &at(future, span("b", "a"))), Err(Refusal::FutureRevision));
+        assert_eq!(read(&node.store, &at(future, one("a"))), Err(RequestError::FutureRevision));
+        assert_eq!(
+            read(&node.store, &at(future, span("b", "a"))),
+            Err(RequestError::FutureRevision)
+        );
     }
 }
 
@@ -209,7 +212,7 @@ fn kv_14_unknown_sort_options_are_rejected() {
     let node = store_with(&[("a", "")]);
     for (sort_target, sort_order) in [(5, 0), (0, 3), (-1, 1)] {
         let request = RangeRequest { sort_target, sort_order, ..all() };
-        assert_eq!(read(&node.store, &request), Err(Refusal::InvalidSortOption));
+        assert_eq!(read(&node.store, &request), Err(RequestError::InvalidSortOption));
     }
 }
 
@@ -295,9 +298,9 @@ fn kv_17_ignore_value_and_ignore_lease_require_the_key() {
     node.delete("gone", "");
     let keep = |key| PutRequest { ignore_value: true, ignore_lease: true, ..put(key, "") };
     for key in ["b", "gone"] {
-        assert_eq!(node.try_put(keep(key)), Err(Refusal::KeyNotFound));
+        assert_eq!(node.try_put(keep(key)), Err(RequestError::KeyNotFound));
         let lease = PutRequest { ignore_lease: true, ..put(key, "x") };
-        assert_eq!(node.try_put(lease), Err(Refusal::KeyNotFound));
+        assert_eq!(node.try_put(lease), Err(RequestError::KeyNotFound));
     }
     assert_eq!(node.store.revision(), 4, "a rejected put writes nothing");
     node.try_put(keep("a")).unwrap();
@@ -310,10 +313,14 @@ fn kv_18_a_put_requires_its_lease_to_exist() {
     let mut node = Node::new();
     for lease in [1, -1, i64::MAX] {
         let applied = node.run(Action::Put(PutRequest { lease, ..put("a", "1") }));
-        assert_eq!(outcome(&applied), Err(Refusal::LeaseNotFound));
+        assert_eq!(outcome(&applied), Err(RequestError::LeaseNotFound));
         assert!(applied.rows.is_empty());
         let keep = PutRequest { lease, ignore_value: true, ..put("missing", "") };
-        assert_eq!(node.try_put(keep), Err(Refusal::LeaseNotFound), "as etcd: the lease is first");
+        assert_eq!(
+            node.try_put(keep),
+            Err(RequestError::LeaseNotFound),
+            "as etcd: the lease is first"
+        );
     }
     assert_eq!((node.store.revision(), node.store.keys()), (1, 0));
 }

@@ -79,7 +79,7 @@ fn read(store: &mut Store, range: &RangeRequest) -> RangeResponse {
 fn compact_all(cached: &mut Cached) {
     let revision = cached.node.store.revision();
     cached.apply(Action::Compact(CompactionRequest { revision, physical: false }), |_| {});
-    cached.node.sweep(usize::MAX);
+    cached.node.remove_compacted(usize::MAX);
     cached.evict();
 }
 

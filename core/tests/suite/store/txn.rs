@@ -7,7 +7,7 @@ use quorate_core::api::etcdserverpb::{
     CompactionRequest, Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Refusal, Response, Unavailable};
+use quorate_core::api::{RequestError, Response, Unavailable};
 use quorate_core::request::{
     MAX_TXN_DEPTH, MAX_TXN_OPS, RequestOutcome, TxnKind, check_txn, txn_kind,
 };
@@ -45,7 +45,7 @@ fn compare(target: i32, result: i32, key: &str, union: Option<TargetUnion>) -> C
 
 #[test]
 fn tx_8_a_key_changes_once_per_branch() {
-    let clash = Err(Refusal::DuplicateKey);
+    let clash = Err(RequestError::DuplicateKey);
     let end = "\0";
     let cases = [
         (vec![puts("a"), puts("b")], Ok(())),
@@ -87,7 +87,7 @@ fn tx_8_a_key_changes_once_per_branch() {
 fn tx_9_the_longest_list_is_limited_and_nested_ones_get_the_remainder() {
     let many = |n: usize| (0..n).map(|n| puts(&n.to_string())).collect::<Vec<_>>();
     let compares = |n: usize| vec![compare(0, 0, "a", None); n];
-    let too_many = Err(Refusal::TooManyOps);
+    let too_many = Err(RequestError::TooManyOps);
     assert_eq!(check_txn(&then(many(MAX_TXN_OPS)), MAX_TXN_OPS), Ok(()));
     assert_eq!(check_txn(&then(many(MAX_TXN_OPS + 1)), MAX_TXN_OPS), too_many);
     let compared = |n| TxnRequest { compare: compares(n), ..Default::default() };
@@ -115,7 +115,7 @@ fn tx_10_transactions_nest_as_deep_as_their_encoding_can_be_read() {
     let mut node = Node::new();
     let response = node.txn(deep(MAX_TXN_DEPTH)).unwrap();
     assert_eq!(response.header.unwrap().revision, 2);
-    assert_eq!(check_txn(&deep(MAX_TXN_DEPTH + 1), MAX_TXN_OPS), Err(Refusal::TooManyOps));
+    assert_eq!(check_txn(&deep(MAX_TXN_DEPTH + 1), MAX_TXN_OPS), Err(RequestError::TooManyOps));
 }
 
 #[test]
@@ -124,13 +124,13 @@ fn malformed_transactions_are_rejected_before_they_are_proposed() {
     let lease = PutRequest { ignore_lease: true, lease: 1, ..put("a", "") };
     let unsorted = RangeRequest { sort_target: 9, ..one("a") };
     let cases = [
-        (puts(""), Refusal::EmptyKey),
-        (deletes("", "b"), Refusal::EmptyKey),
-        (ranges(one("")), Refusal::EmptyKey),
-        (op(Op::RequestPut(keep)), Refusal::ValueProvided),
-        (op(Op::RequestPut(lease)), Refusal::LeaseProvided),
-        (ranges(unsorted), Refusal::InvalidSortOption),
-        (RequestOp { request: None }, Refusal::KeyNotFound),
+        (puts(""), RequestError::EmptyKey),
+        (deletes("", "b"), RequestError::EmptyKey),
+        (ranges(one("")), RequestError::EmptyKey),
+        (op(Op::RequestPut(keep)), RequestError::ValueProvided),
+        (op(Op::RequestPut(lease)), RequestError::LeaseProvided),
+        (ranges(unsorted), RequestError::InvalidSortOption),
+        (RequestOp { request: None }, RequestError::KeyNotFound),
     ];
     for (operation, error) in cases {
         for txn in [
@@ -144,11 +144,11 @@ fn malformed_transactions_are_rejected_before_they_are_proposed() {
     // The number of operations comes first, then compares, then operations, then duplicates.
     let empty = compare(0, 0, "", None);
     let wrong = TxnRequest { compare: vec![empty.clone()], ..then(vec![puts("a"), puts("a")]) };
-    assert_eq!(check_txn(&wrong, MAX_TXN_OPS), Err(Refusal::EmptyKey));
+    assert_eq!(check_txn(&wrong, MAX_TXN_OPS), Err(RequestError::EmptyKey));
     let wrong = TxnRequest { compare: vec![empty; 200], ..Default::default() };
-    assert_eq!(check_txn(&wrong, MAX_TXN_OPS), Err(Refusal::TooManyOps));
+    assert_eq!(check_txn(&wrong, MAX_TXN_OPS), Err(RequestError::TooManyOps));
     let wrong = then(vec![puts("a"), puts("a"), RequestOp { request: None }]);
-    assert_eq!(check_txn(&wrong, MAX_TXN_OPS), Err(Refusal::KeyNotFound));
+    assert_eq!(check_txn(&wrong, MAX_TXN_OPS), Err(RequestError::KeyNotFound));
 }
 
 #[test]
@@ -163,16 +163,16 @@ fn tx_11_a_rejected_transaction_changes_nothing() {
     let leased = op(Op::RequestPut(PutRequest { lease: 7, ..put("x", "") }));
     let both = PutRequest { ignore_value: true, lease: 7, ..put("none", "") };
     let cases = [
-        (vec![puts("b"), keep.clone()], Refusal::KeyNotFound),
-        (vec![puts("b"), leased.clone()], Refusal::LeaseNotFound),
-        (vec![puts("b"), at(2)], Refusal::Compacted),
-        (vec![puts("b"), at(-1)], Refusal::Compacted),
-        (vec![puts("b"), at(5)], Refusal::FutureRevision),
-        (vec![puts("b"), nested(vec![puts("c"), at(5)], vec![])], Refusal::FutureRevision),
+        (vec![puts("b"), keep.clone()], RequestError::KeyNotFound),
+        (vec![puts("b"), leased.clone()], RequestError::LeaseNotFound),
+        (vec![puts("b"), at(2)], RequestError::Compacted),
+        (vec![puts("b"), at(-1)], RequestError::Compacted),
+        (vec![puts("b"), at(5)], RequestError::FutureRevision),
+        (vec![puts("b"), nested(vec![puts("c"), at(5)], vec![])], RequestError::FutureRevision),
         // The first invalid operation determines the error.
-        (vec![puts("b"), at(5), leased.clone()], Refusal::FutureRevision),
-        (vec![puts("b"), leased, at(5)], Refusal::LeaseNotFound),
-        (vec![op(Op::RequestPut(both))], Refusal::KeyNotFound),
+        (vec![puts("b"), at(5), leased.clone()], RequestError::FutureRevision),
+        (vec![puts("b"), leased, at(5)], RequestError::LeaseNotFound),
+        (vec![op(Op::RequestPut(both))], RequestError::KeyNotFound),
     ];
     for (list, error) in cases {
         let applied = node.run(Action::Txn(then(list.clone())));
@@ -272,13 +272,13 @@ fn kv_23_read_only_transactions_bypass_the_log() {
 fn kv_27_a_new_store_has_no_compact_revision() {
     let mut node = Node::new();
     node.put("a", "1");
-    assert_eq!(node.compact(-1), Err(Refusal::Compacted));
-    assert_eq!(node.compact(3), Err(Refusal::FutureRevision));
+    assert_eq!(node.compact(-1), Err(RequestError::Compacted));
+    assert_eq!(node.compact(3), Err(RequestError::FutureRevision));
     assert!(node.compact(0).is_ok());
-    assert_eq!(node.compact(0), Err(Refusal::Compacted));
+    assert_eq!(node.compact(0), Err(RequestError::Compacted));
     assert!(node.compact(2).is_ok());
-    assert_eq!(node.compact(2), Err(Refusal::Compacted));
-    assert_eq!(node.sweep(10), Left::Nothing);
+    assert_eq!(node.compact(2), Err(RequestError::Compacted));
+    assert_eq!(node.remove_compacted(10), Left::Nothing);
     assert!(node.get("a").is_some());
 }
 
@@ -298,12 +298,12 @@ fn kv_26_a_physical_compaction_responds_once_removal_is_durable() {
     let responded = effects.answers.iter().map(|(id, _)| id.n).collect::<Vec<_>>();
     assert_eq!(responded, [1, 2, 5], "a future revision fails immediately");
     assert!(!effects.held.would_release(store.removed()));
-    assert_eq!(store.sweep(100).left, Left::Nothing);
+    assert_eq!(store.remove_compacted(100).left, Left::Nothing);
     assert!(effects.held.would_release(store.removed()) && effects.held.release().is_empty());
     effects.held.synced(store.removed());
     let released = effects.held.release();
     assert!(matches!(&released[0].1, RequestOutcome::Applied(Ok(Response::Compact(_)))));
-    assert_eq!(released[1].1, RequestOutcome::Applied(Err(Refusal::Compacted)));
+    assert_eq!(released[1].1, RequestOutcome::Applied(Err(RequestError::Compacted)));
     assert!(effects.held.is_empty());
 }
 
@@ -333,7 +333,7 @@ mod planted {
             vec![Action::Put(put("a", "")), Action::DeleteRange(delete("a", "")), compact(3)];
         let mut store = with("tombstone-at-mark-removed", history);
         assert_eq!(store.events(3, 3, 9, harness::all_events).unwrap().changes.len(), 1);
-        while store.sweep(9).left == Left::More {}
+        while store.remove_compacted(9).left == Left::More {}
         assert_eq!(store.events(3, 3, 9, harness::all_events).unwrap().changes.len(), 0);
     }
 
@@ -351,7 +351,7 @@ mod planted {
         let history = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
         let mut one = with("compacted-by-progress", history);
         let mut other = one.clone();
-        while other.sweep(9).left == Left::More {}
+        while other.remove_compacted(9).left == Left::More {}
         for store in [&mut one, &mut other] {
             store.apply(&[entry(4, Some(txn.clone()))]);
         }
@@ -363,7 +363,7 @@ mod planted {
         let history = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
         let one = with("hash-counts-removed", history);
         let mut other = one.clone();
-        while other.sweep(9).left == Left::More {}
+        while other.remove_compacted(9).left == Left::More {}
         let hash = |store: &Store| match store.hash_kv(3, None, 9) {
             Ok(HashStep::Done(hash)) => hash.hash,
             step => panic!("one step is enough: {step:?}"),
@@ -386,7 +386,7 @@ mod planted {
         node.put("a", "");
         node.delete("a", "");
         node.compact(3).unwrap();
-        while node.sweep(9) == Left::More {}
+        while node.remove_compacted(9) == Left::More {}
         assert!(restarted(&mut node, "revision-from-records").revision() < 3);
     }
 

@@ -12,7 +12,7 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{LogIn, V2Change, V2Put, v2_change};
 use quorate_core::api::{
-    Credentials, KeyRange, Login, Method, Refusal, Response, Subject, TokenId,
+    Credentials, KeyRange, Login, Method, RequestError, Response, Subject, TokenId,
 };
 use quorate_core::request::{Request as ConsensusRequest, RequestLimits, RequestOutcome};
 use quorate_core::router::{self, Limits, Next, Route, WriteCapacity};
@@ -41,11 +41,11 @@ fn delete_role(name: &str) -> Action {
     change(Change::RoleDelete(AuthRoleDeleteRequest { role: name.to_owned() }))
 }
 
-fn as_root(node: &mut Node, action: Action) -> Result<Response, Refusal> {
+fn as_root(node: &mut Node, action: Action) -> Result<Response, RequestError> {
     outcome(&node.run_as(certificate("root"), action))
 }
 
-fn as_ann(node: &mut Node, action: Action) -> Result<Response, Refusal> {
+fn as_ann(node: &mut Node, action: Action) -> Result<Response, RequestError> {
     outcome(&node.run_as(certificate("ann"), action))
 }
 
@@ -54,46 +54,46 @@ fn auth_changes_return_the_expected_error_or_auth_revision() {
     let mut node = Node::new();
     let empty = || change(Change::RoleGrantPermission(AuthRoleGrantPermissionRequest::default()));
     let steps = [
-        (enable(), Err(Refusal::NoRootUser)),
-        (add_user(""), Err(Refusal::UserEmpty)),
+        (enable(), Err(RequestError::NoRootUser)),
+        (add_user(""), Err(RequestError::UserEmpty)),
         (add_user("root"), Ok(2)),
-        (add_user("root"), Err(Refusal::UserExists)),
-        (enable(), Err(Refusal::NoRootRole)),
-        (grant_role("root", "dev"), Err(Refusal::RoleNotFound)),
-        (grant_role("ann", "dev"), Err(Refusal::UserNotFound)),
+        (add_user("root"), Err(RequestError::UserExists)),
+        (enable(), Err(RequestError::NoRootRole)),
+        (grant_role("root", "dev"), Err(RequestError::RoleNotFound)),
+        (grant_role("ann", "dev"), Err(RequestError::UserNotFound)),
         (grant_role("root", "root"), Ok(3)),
         (grant_role("root", "root"), Ok(3)),
-        (add_role(""), Err(Refusal::RoleEmpty)),
+        (add_role(""), Err(RequestError::RoleEmpty)),
         (add_role("dev"), Ok(4)),
-        (add_role("dev"), Err(Refusal::RoleExists)),
-        (empty(), Err(Refusal::NoPermission)),
-        (grant_permission("ops", 0, "a", ""), Err(Refusal::RoleNotFound)),
-        (grant_permission("dev", 0, "", ""), Err(Refusal::InvalidAuthManagement)),
-        (grant_permission("dev", 0, "b", "a"), Err(Refusal::InvalidAuthManagement)),
+        (add_role("dev"), Err(RequestError::RoleExists)),
+        (empty(), Err(RequestError::NoPermission)),
+        (grant_permission("ops", 0, "a", ""), Err(RequestError::RoleNotFound)),
+        (grant_permission("dev", 0, "", ""), Err(RequestError::InvalidAuthManagement)),
+        (grant_permission("dev", 0, "b", "a"), Err(RequestError::InvalidAuthManagement)),
         (grant_permission("dev", 0, "a", "c"), Ok(5)),
         (grant_permission("dev", 7, "a", "\0"), Ok(6)),
-        (revoke_permission("dev", "a", "d"), Err(Refusal::PermissionNotGranted)),
+        (revoke_permission("dev", "a", "d"), Err(RequestError::PermissionNotGranted)),
         (revoke_permission("dev", "a", "\0"), Ok(7)),
         (add_user("ann"), Ok(8)),
-        (revoke_role("ann", "dev"), Err(Refusal::RoleNotGranted)),
+        (revoke_role("ann", "dev"), Err(RequestError::RoleNotGranted)),
         (grant_role("ann", "dev"), Ok(9)),
-        (password("eve"), Err(Refusal::UserNotFound)),
+        (password("eve"), Err(RequestError::UserNotFound)),
         (password("ann"), Ok(10)),
         (disable(), Ok(10)),
-        (delete_role("ops"), Err(Refusal::RoleNotFound)),
+        (delete_role("ops"), Err(RequestError::RoleNotFound)),
         (delete_role("dev"), Ok(11)),
-        (revoke_role("ann", "dev"), Err(Refusal::RoleNotGranted)),
+        (revoke_role("ann", "dev"), Err(RequestError::RoleNotGranted)),
         (delete_user("ann"), Ok(12)),
-        (delete_user("ann"), Err(Refusal::UserNotFound)),
+        (delete_user("ann"), Err(RequestError::UserNotFound)),
         (enable(), Ok(12)),
-        (enable(), Err(Refusal::UserEmpty)),
+        (enable(), Err(RequestError::UserEmpty)),
     ];
     for (step, (action, expected)) in steps.into_iter().enumerate() {
         let result = node.execute(action).map(|_| node.store.auth().revision());
         assert_eq!(result, expected, "step {step}");
     }
     for forbidden in [delete_user("root"), revoke_role("root", "root"), delete_role("root")] {
-        assert_eq!(as_root(&mut node, forbidden), Err(Refusal::InvalidAuthManagement));
+        assert_eq!(as_root(&mut node, forbidden), Err(RequestError::InvalidAuthManagement));
     }
     assert!(as_root(&mut node, enable()).is_ok(), "twice is no error");
     as_root(&mut node, disable()).unwrap();
@@ -105,11 +105,15 @@ fn auth_changes_return_the_expected_error_or_auth_revision() {
 fn a_command_is_authorized_at_its_position_in_the_log() {
     let mut node = with_auth_enabled();
     let write = || Action::Put(put("b", "1"));
-    assert_eq!(as_ann(&mut node, write()), Err(Refusal::PermissionDenied));
+    assert_eq!(as_ann(&mut node, write()), Err(RequestError::PermissionDenied));
     as_root(&mut node, grant_permission("dev", 1, "a", "c")).unwrap();
     assert!(as_ann(&mut node, write()).is_ok());
     let seen = || Action::Put(PutRequest { prev_kv: true, ..put("b", "2") });
-    assert_eq!(as_ann(&mut node, seen()), Err(Refusal::PermissionDenied), "she may not read it");
+    assert_eq!(
+        as_ann(&mut node, seen()),
+        Err(RequestError::PermissionDenied),
+        "she may not read it"
+    );
     as_root(&mut node, grant_permission("dev", 0, "b", "")).unwrap();
     assert!(as_ann(&mut node, seen()).is_ok());
     as_root(&mut node, grant_permission("dev", 1, "c", "e")).unwrap();
@@ -121,14 +125,14 @@ fn a_command_is_authorized_at_its_position_in_the_log() {
         })
     };
     assert!(as_ann(&mut node, erase("b", "d")).is_ok(), "two ranges cover it together");
-    assert_eq!(as_ann(&mut node, erase("b", "f")), Err(Refusal::PermissionDenied));
+    assert_eq!(as_ann(&mut node, erase("b", "f")), Err(RequestError::PermissionDenied));
     as_root(&mut node, revoke_role("ann", "dev")).unwrap();
-    assert_eq!(as_ann(&mut node, write()), Err(Refusal::PermissionDenied));
+    assert_eq!(as_ann(&mut node, write()), Err(RequestError::PermissionDenied));
     let compact = || Action::Compact(CompactionRequest { revision: 2, physical: false });
-    assert_eq!(as_ann(&mut node, compact()), Err(Refusal::PermissionDenied));
-    assert_eq!(node.execute(compact()), Err(Refusal::UserEmpty));
+    assert_eq!(as_ann(&mut node, compact()), Err(RequestError::PermissionDenied));
+    assert_eq!(node.execute(compact()), Err(RequestError::UserEmpty));
     let eve = outcome(&node.run_as(certificate("eve"), compact()));
-    assert_eq!(eve, Err(Refusal::UserNotFound), "a certificate without a user");
+    assert_eq!(eve, Err(RequestError::UserNotFound), "a certificate without a user");
     assert!(as_root(&mut node, compact()).is_ok());
 }
 
@@ -138,8 +142,8 @@ fn only_root_changes_v2_keys_and_the_leader_expires_them() {
     let change =
         |change| Action::V2Change(V2Change { path: "/a".to_owned(), change: Some(change) });
     let put = change(v2_change::Change::Put(V2Put { expiration: Some(5), ..V2Put::default() }));
-    assert_eq!(node.execute(put.clone()), Err(Refusal::UserEmpty));
-    assert_eq!(as_ann(&mut node, put.clone()), Err(Refusal::PermissionDenied));
+    assert_eq!(node.execute(put.clone()), Err(RequestError::UserEmpty));
+    assert_eq!(as_ann(&mut node, put.clone()), Err(RequestError::PermissionDenied));
     as_root(&mut node, put).unwrap();
     assert_eq!(node.store.v2_next_end(), Some(5));
     let end = change(v2_change::Change::Expire(5));
@@ -174,12 +178,12 @@ fn all_of_a_transaction_and_the_keys_of_its_leases_are_checked() {
     ];
     for txn in forbidden {
         let result = as_ann(&mut node, Action::Txn(txn.clone()));
-        assert_eq!(result, Err(Refusal::PermissionDenied), "{txn:?}");
+        assert_eq!(result, Err(RequestError::PermissionDenied), "{txn:?}");
     }
     assert!(as_ann(&mut node, Action::Txn(txn(Op::RequestPut(put("a", "1"))))).is_ok());
     let revoke = || Action::LeaseRevoke(LeaseRevokeRequest { id: 7 });
-    assert_eq!(as_ann(&mut node, Action::Put(leased)), Err(Refusal::PermissionDenied));
-    assert_eq!(as_ann(&mut node, revoke()), Err(Refusal::PermissionDenied), "it has x");
+    assert_eq!(as_ann(&mut node, Action::Put(leased)), Err(RequestError::PermissionDenied));
+    assert_eq!(as_ann(&mut node, revoke()), Err(RequestError::PermissionDenied), "it has x");
     as_root(&mut node, grant_permission("dev", 1, "x", "")).unwrap();
     assert!(as_ann(&mut node, revoke()).is_ok());
 }
@@ -238,7 +242,7 @@ fn only_root_moves_leadership() {
             }
         }
     };
-    assert_eq!(transfer_as("ann"), Err(Refusal::PermissionDenied));
+    assert_eq!(transfer_as("ann"), Err(RequestError::PermissionDenied));
     assert!(transfer_as("root").is_ok());
 }
 
@@ -269,7 +273,7 @@ fn a_lease_query_is_rejected_without_an_extra_read_index_round() {
     );
     route.on_outcome(RequestOutcome::Lease(None)).unwrap();
     let result = route.read_store(&node.store, |_| None, || unreachable!(), &LIMITS, |_| true);
-    assert_eq!(result, Err(Refusal::UserEmpty));
+    assert_eq!(result, Err(RequestError::UserEmpty));
 }
 
 #[test]
@@ -303,7 +307,7 @@ fn a_token_is_valid_until_the_password_changes_or_the_user_is_recreated() {
         as_root(&mut node, invalidation).unwrap();
         as_root(&mut node, add_user("ann")).ok();
         as_root(&mut node, enable()).unwrap();
-        assert_eq!(try_it(&mut node), Err(Refusal::InvalidToken));
+        assert_eq!(try_it(&mut node), Err(RequestError::InvalidToken));
     }
     tokens.tick(Ticks(99));
     assert!(tokens.authenticate(&TokenId([1; 32])).is_some());
@@ -324,9 +328,9 @@ fn a_jwt_must_have_the_current_auth_revision() {
     assert_eq!((read(&node), list(&node)), (Ok(()), Ok(())));
     assert_eq!(node.store.auth().permit_watch(&ann, KeyRange::One(b"a")), Ok(()));
     as_root(&mut node, add_user("eve")).unwrap();
-    assert_eq!((read(&node), list(&node)), (Err(Refusal::OldToken), Ok(())));
+    assert_eq!((read(&node), list(&node)), (Err(RequestError::OldToken), Ok(())));
     as_root(&mut node, password("ann")).unwrap();
-    assert_eq!(list(&node), Err(Refusal::InvalidToken));
+    assert_eq!(list(&node), Err(RequestError::InvalidToken));
 }
 
 #[test]
@@ -344,9 +348,9 @@ fn an_old_jwt_still_renews_leases_that_need_no_key_permission() {
         node.store.permit(&subject, Method::LeaseKeepAlive, Target::Lease(LeaseId(lease)))
     };
     assert_eq!([renew(&node, "root", 7), renew(&node, "ann", 8)], [Ok(()); 2]);
-    assert_eq!(renew(&node, "ann", 7), Err(Refusal::OldToken));
+    assert_eq!(renew(&node, "ann", 7), Err(RequestError::OldToken));
     as_root(&mut node, password("ann")).unwrap();
-    assert_eq!(renew(&node, "ann", 8), Err(Refusal::InvalidToken));
+    assert_eq!(renew(&node, "ann", 8), Err(RequestError::InvalidToken));
 }
 
 #[test]
@@ -368,19 +372,19 @@ fn names_users_and_roles_are_limited_to_fit_in_a_row() {
     let mut node = Node::new();
     let text = |first: usize, bytes: usize| format!("{first:04}{}", "x".repeat(bytes - 4));
     for add in [add_user, add_role] {
-        assert_eq!(node.execute(add(&text(0, 32_769))), Err(Refusal::TooLarge));
+        assert_eq!(node.execute(add(&text(0, 32_769))), Err(RequestError::TooLarge));
         node.execute(add(&text(0, 32_768))).unwrap();
     }
     let name = text(0, 32_768);
     let mut error_of = |action| node.execute(action).err();
     let wide = (0..10)
         .find_map(|n| Some((n, error_of(grant_permission(&name, 0, &text(n, 1 << 20), ""))?)));
-    assert_eq!(wide, Some((7, Refusal::TooLarge)));
+    assert_eq!(wide, Some((7, RequestError::TooLarge)));
     let many = (1..40).find_map(|n| {
         assert_eq!(error_of(add_role(&text(n, 32_768))), None);
         Some((n, error_of(grant_role(&name, &text(n, 32_768)))?))
     });
-    assert_eq!(many, Some((32, Refusal::TooLarge)));
+    assert_eq!(many, Some((32, RequestError::TooLarge)));
 }
 
 #[test]

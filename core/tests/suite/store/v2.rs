@@ -4,7 +4,7 @@ use quorate_core::api::etcdserverpb::{AlarmMember, AlarmType};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Change, V2Delete, V2Event, V2Node, V2Put};
-use quorate_core::api::{Refusal, Unavailable, V2Answer};
+use quorate_core::api::{RequestError, Unavailable, V2Response};
 use quorate_core::request::{self, LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::store::{Fact, v2_path};
 use quorate_core::types::Seconds;
@@ -17,7 +17,7 @@ fn put(value: &str) -> V2Put {
 }
 
 /// Formats a response as its action, node and previous node, or as its error.
-fn summary(response: &V2Answer) -> String {
+fn summary(response: &V2Response) -> String {
     let describe = |node: &V2Node| {
         let value = node.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
         let slash = if node.dir { "/" } else { "" };
@@ -212,7 +212,7 @@ fn no_key_is_appended_beyond_the_limits_of_a_path() {
     };
     let long = |bytes: usize| format!("/{}", "x".repeat(bytes - 1));
     assert_eq!([long(4075), "/e".repeat(99)].map(error), [None; 2]);
-    assert_eq!([long(4076), "/e".repeat(100)].map(error), [Some(Refusal::TooLarge); 2]);
+    assert_eq!([long(4076), "/e".repeat(100)].map(error), [Some(RequestError::TooLarge); 2]);
 }
 
 /// MA-3.
@@ -222,7 +222,7 @@ fn keys_expire_during_a_corrupt_alarm() {
     apply_change(&mut node, "/a", Change::Put(V2Put { expiration: Some(5), ..put("") }));
     node.run(Action::RaisedAlarm(AlarmMember { member_id: 1, alarm: AlarmType::Corrupt.into() }));
     let change = V2Change { path: "/b".into(), change: Some(Change::Put(put("1"))) };
-    assert_eq!(node.execute(Action::V2Change(change)), Err(Refusal::Corrupt));
+    assert_eq!(node.execute(Action::V2Change(change)), Err(RequestError::Corrupt));
     apply_change(&mut node, "/", Change::Expire(5));
     assert_eq!(summary(&node.store.v2_get("/a", false)), "Key not found /a");
 }

@@ -4,7 +4,7 @@
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, TxnRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Downgrade, Running};
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{RequestError, Response};
 use quorate_core::store::Fact;
 use quorate_core::version::{ClusterVersion, Release};
 use quorate_testkit::store::harness::{Node, load, outcome};
@@ -67,13 +67,13 @@ fn a_downgrade_and_its_end_survive_a_restart() {
 #[test]
 fn a_downgrade_that_is_not_possible_changes_nothing() {
     let mut node = Node::new();
-    assert_eq!(outcome(&node.run(downgrade(Some(4)))), Err(Refusal::InvalidTarget));
+    assert_eq!(outcome(&node.run(downgrade(Some(4)))), Err(RequestError::InvalidTarget));
     assert!(!node.store.needs_versions());
     match node.execute(downgrade(Some(5))).unwrap() {
         Response::Downgrade(response) => assert_eq!(response.version, "3.6"),
         other => panic!("a downgrade answered {other:?}"),
     }
-    assert_eq!(outcome(&node.run(downgrade(Some(5)))), Err(Refusal::DowngradeRuns));
+    assert_eq!(outcome(&node.run(downgrade(Some(5)))), Err(RequestError::DowngradeRuns));
     let info = node.store.downgrade_info();
     assert_eq!((info.enabled, info.target_version.as_str()), (true, "3.5.0"));
 }
@@ -86,16 +86,16 @@ fn the_rolling_hash_of_a_history_never_changes() {
     node.delete("a", "");
     node.txn(TxnRequest::default()).unwrap();
     node.compact(2).unwrap();
-    assert_eq!(node.compact(1), Err(Refusal::Compacted));
-    assert_eq!(node.compact(9), Err(Refusal::FutureRevision));
+    assert_eq!(node.compact(1), Err(RequestError::Compacted));
+    assert_eq!(node.compact(9), Err(RequestError::FutureRevision));
     for (action, error) in [
         (Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }), None),
-        (Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }), Some(Refusal::LeaseExists)),
+        (Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }), Some(RequestError::LeaseExists)),
         (Action::LeaseRevoke(LeaseRevokeRequest { id: 7 }), None),
-        (Action::LeaseRevoke(LeaseRevokeRequest { id: 7 }), Some(Refusal::LeaseNotFound)),
-        (downgrade(Some(4)), Some(Refusal::InvalidTarget)),
+        (Action::LeaseRevoke(LeaseRevokeRequest { id: 7 }), Some(RequestError::LeaseNotFound)),
+        (downgrade(Some(4)), Some(RequestError::InvalidTarget)),
         (downgrade(Some(5)), None),
-        (downgrade(Some(5)), Some(Refusal::DowngradeRuns)),
+        (downgrade(Some(5)), Some(RequestError::DowngradeRuns)),
     ] {
         assert_eq!(outcome(&node.run(action)).err(), error);
     }

@@ -200,7 +200,7 @@ fn operation(line: &[u8]) -> Result<RequestOp, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_reached::fuzz::Fuzz;
+    use quorate_fuzz::fuzz::Fuzz;
 
     use super::*;
 

@@ -114,7 +114,7 @@ fn take<'a>(bytes: &mut &'a [u8], max: usize) -> &'a [u8] {
 
 #[cfg(test)]
 mod tests {
-    use quorate_reached::fuzz::Fuzz;
+    use quorate_fuzz::fuzz::Fuzz;
 
     use super::*;
 

@@ -88,7 +88,7 @@ async fn serve_client(
     mut requests: Streaming<LeaseKeepAliveRequest>,
     responses: &Responses,
 ) -> Result<(), Status> {
-    let mut stream = KeepAlives::new(KeepAliveLimits::REAL);
+    let mut stream = KeepAlives::new(KeepAliveLimits::DEFAULT);
     let mut pending: VecDeque<(LeaseId, ReplyReceiver)> = VecDeque::new();
     let mut headers: BTreeMap<LeaseId, Option<ResponseHeader>> = BTreeMap::new();
     let mut open = true;

@@ -305,7 +305,7 @@ mod tests {
 
     use aws_lc_rs::encoding::AsDer;
     use base64::engine::general_purpose::STANDARD;
-    use quorate_reached::fuzz::Fuzz;
+    use quorate_fuzz::fuzz::Fuzz;
 
     use super::*;
 

@@ -19,7 +19,7 @@ use aws_lc_rs::rand;
 use http::{Extensions, HeaderMap};
 use quorate_common::clock::passed;
 use quorate_common::net::remote::Remote;
-use quorate_core::api::{Credentials, Login, Refusal, TokenId};
+use quorate_core::api::{Credentials, Login, RequestError, TokenId};
 use quorate_core::store::Store;
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{ClusterId, Index, Ticks};
@@ -137,8 +137,8 @@ impl Authenticator {
     }
 
     /// Issues a JWT for an authenticated user.
-    pub fn sign(&self, login: &Login) -> Result<String, Refusal> {
-        self.jwt.as_ref().and_then(|jwt| jwt.sign(login)).ok_or(Refusal::VerifyOnly)
+    pub fn sign(&self, login: &Login) -> Result<String, RequestError> {
+        self.jwt.as_ref().and_then(|jwt| jwt.sign(login)).ok_or(RequestError::VerifyOnly)
     }
 
     fn parse_token(&self, token: &str) -> Credentials {

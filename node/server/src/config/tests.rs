@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::{Command, FromArgMatches};
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 
 use super::{Config, Flags, Task, check, command, file, flag_names, flags, read, unused};
 

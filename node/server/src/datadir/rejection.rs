@@ -3,7 +3,7 @@
 //! A starting member cannot know whether its peers have a quorum, so it gives steps for each case.
 
 use quorate_common::shell;
-use quorate_core::startup::{Refusal, Rejection};
+use quorate_core::startup::{RejectReason, Rejection};
 use quorate_core::types::NodeId;
 
 use super::CreatedDirs;
@@ -78,11 +78,11 @@ impl Advice {
     pub fn exit(&self, rejection: Rejection, disposable: Option<&CreatedDirs>) -> ! {
         let Self { root, member, .. } = self;
         let (by, add, replace) = (rejection.by, self.add(), self.replace());
-        if rejection.reason == Refusal::Removed {
+        if rejection.reason == RejectReason::Removed {
             log_removal();
         }
         let message = match rejection.reason {
-            Refusal::Removed if disposable.is_none() => fail(
+            RejectReason::Removed if disposable.is_none() => fail(
                 ErrorKind::Removed,
                 format_args!(
                     "member {member} was removed from its cluster and is exiting; {root} is no \
@@ -90,25 +90,25 @@ impl Advice {
                      this member has. To rejoin, skipping any step that is already done: {add}"
                 ),
             ),
-            Refusal::Removed => format!(
+            RejectReason::Removed => format!(
                 "this process started as member {member}, which was removed from its cluster. To \
                  rejoin, skipping any step that is already done: {add}; if all are done, a \
                  lagging peer reported the old ID, so try again"
             ),
-            Refusal::Seen | Refusal::Replaced => format!(
+            RejectReason::Seen | RejectReason::Replaced => format!(
                 "{root} is not the data directory that member {member} last used ({by} recorded \
                  a different one), so votes and acknowledged writes could be lost: start the \
                  member with its original data directory, including member/identity, if that \
                  exists and is not already in use. {replace}"
             ),
-            Refusal::Copy if rejection.has_diverged() => format!(
+            RejectReason::Copy if rejection.has_diverged() => format!(
                 "the Raft log in {root} contradicts that of the leader {by}, as after data \
                  directories are restored from disk snapshots; its data is unchanged. First save \
                  the writes that only this member may have: `quorate utl snapshot save {} FILE`. \
                  {replace}",
                 self.directories()
             ),
-            Refusal::Copy => format!(
+            RejectReason::Copy => format!(
                 "{root} is an older copy of the data directory of member {member} ({by} recorded \
                  a later state), so votes and acknowledged writes could be lost: start the \
                  member with its current data directory, if that exists and is not already in \

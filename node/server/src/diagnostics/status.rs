@@ -1,6 +1,6 @@
 //! Publishes the Raft status after each consensus round.
 //!
-//! Every response needs the term, and every read checks `is_alone`, so those two are atomics. All
+//! Every response needs the term, and every read checks `is_sole_voter`, so those two are atomics. All
 //! other values are read together and belong to the same round.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 /// The member's latest Raft status.
 pub struct MemberStatus {
     term: AtomicU64,
-    alone: AtomicBool,
+    is_sole_voter: AtomicBool,
     view: Mutex<View>,
     leader: watch::Sender<Option<NodeId>>,
     leader_changes: AtomicU64,
@@ -30,9 +30,10 @@ impl MemberStatus {
         let (leader, _) = watch::channel(view.leader);
         let term = AtomicU64::new(view.term.0);
         let since = Mutex::new(Instant::now());
-        let (alone, leader_changes) = (AtomicBool::new(view.is_sole_voter), AtomicU64::new(0));
+        let (is_sole_voter, leader_changes) =
+            (AtomicBool::new(view.is_sole_voter), AtomicU64::new(0));
         let (view, standing) = (Mutex::new(view), Mutex::new(standing));
-        Self { term, alone, view, leader, leader_changes, since, standing }
+        Self { term, is_sole_voter, view, leader, leader_changes, since, standing }
     }
 
     pub fn standing(&self) -> MutexGuard<'_, Standing> {
@@ -42,7 +43,7 @@ impl MemberStatus {
     /// Publishes a new status, and logs stalls and leader changes.
     pub fn publish(&self, view: View, has_disk_problem: bool) {
         self.term.store(view.term.0, Ordering::Relaxed);
-        self.alone.store(view.is_sole_voter, Ordering::Relaxed);
+        self.is_sole_voter.store(view.is_sole_voter, Ordering::Relaxed);
         let before = std::mem::replace(&mut *self.lock(), view);
         if view.is_stalled && !before.is_stalled {
             let View { commit, durable, applied, .. } = view;
@@ -61,8 +62,8 @@ impl MemberStatus {
     }
 
     /// Whether this member alone decided commits, as of the last round.
-    pub fn is_alone(&self) -> bool {
-        self.alone.load(Ordering::Relaxed)
+    pub fn is_sole_voter(&self) -> bool {
+        self.is_sole_voter.load(Ordering::Relaxed)
     }
 
     /// Returns the full status.

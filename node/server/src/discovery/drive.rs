@@ -7,7 +7,7 @@ use std::pin::Pin;
 use quorate_client::v2_discovery::Service;
 use quorate_common::clock::TICK;
 use quorate_core::discovery::{
-    Input, Output, Refusal, Registration, RegistryRequest, RegistryResponse,
+    DiscoveryError, Input, Output, Registration, RegistryRequest, RegistryResponse,
 };
 use quorate_core::types::Ticks;
 use tokio::time::sleep;
@@ -50,7 +50,7 @@ pub async fn drive(
     mut machine: Registration,
     service: &DiscoveryService<'_>,
     waiting: &Waiting,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<String>, DiscoveryError> {
     let mut pending = None;
     let mut input = Input::Tick(Ticks(0));
     loop {

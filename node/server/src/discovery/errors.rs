@@ -1,7 +1,7 @@
 //! Error messages for failed discovery, with their remedies.
 
 use quorate_common::shell;
-use quorate_core::discovery::Refusal;
+use quorate_core::discovery::DiscoveryError;
 
 use super::registry::{prefix, size_key};
 use crate::config::discovery::Discovery;
@@ -20,29 +20,29 @@ pub fn source(discovery: &Discovery) -> String {
 }
 
 /// Explains why the registration failed and how to fix it.
-pub fn rejected(config: &Config, discovery: &Discovery, reason: &Refusal) -> String {
+pub fn rejected(config: &Config, discovery: &Discovery, reason: &DiscoveryError) -> String {
     let advice = match reason {
-        Refusal::NoSize | Refusal::BadSize(_) => {
+        DiscoveryError::NoSize | DiscoveryError::BadSize(_) => {
             format!(
                 "if the token is correct, set the cluster size first, for example to 3: {}",
                 set_size(discovery)
             )
         }
-        Refusal::Full(members) => {
+        DiscoveryError::Full(members) => {
             let (source, members, advice) =
                 (source(discovery), members.join(", "), how_to_add(config));
             // The first words are etcd's.
             return format!("discovery: cluster is full: {source} lists {members}; {advice}");
         }
-        Refusal::SameName(..) => {
+        DiscoveryError::SameName(..) => {
             "give each member a unique --name, and start all members with a new token".to_owned()
         }
-        Refusal::OtherValue(_) => {
+        DiscoveryError::OtherValue(_) => {
             "start it with that name and those URLs, or start all members with a new token"
                 .to_owned()
         }
-        Refusal::SeveralMembers(_) => "start all members with a new token".to_owned(),
-        Refusal::Refused(_) => match discovery {
+        DiscoveryError::SeveralMembers(_) => "start all members with a new token".to_owned(),
+        DiscoveryError::Refused(_) => match discovery {
             Discovery::Registry(registry) => format!(
                 "--discovery-user needs read and write permission on the prefix {}",
                 prefix(&registry.token)

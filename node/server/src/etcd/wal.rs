@@ -291,7 +291,7 @@ fn has_fsync(file: &Bytes, mut at: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use quorate_reached::fuzz::Fuzz;
+    use quorate_fuzz::fuzz::Fuzz;
 
     use super::super::replay::tests::{examples, replay};
     use super::*;

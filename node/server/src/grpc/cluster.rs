@@ -12,7 +12,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::MemberChange;
 use quorate_core::api::wire::member_change::Change;
-use quorate_core::api::{Refusal, Response as Applied};
+use quorate_core::api::{RequestError, Response as Applied};
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
 use tonic::{Request, Response, Status, async_trait};
 
@@ -114,5 +114,5 @@ pub fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
 pub fn check_urls(urls: &[String]) -> Result<(), Status> {
     let is_valid = |url: &String| url.parse::<Url>().is_ok();
     let all_valid = !urls.is_empty() && urls.iter().all(is_valid);
-    if all_valid { Ok(()) } else { Err(status(Refusal::InvalidMemberUrls)) }
+    if all_valid { Ok(()) } else { Err(status(RequestError::InvalidMemberUrls)) }
 }

@@ -73,7 +73,7 @@ async fn serve(
     leader: LeaderWatch,
     responses: &ResponseSender,
 ) -> Result<(), Status> {
-    let mut stream = KeepAlives::new(KeepAliveLimits::REAL);
+    let mut stream = KeepAlives::new(KeepAliveLimits::DEFAULT);
     let mut in_flight: VecDeque<(LeaseId, Renewal<'_>)> = VecDeque::new();
     let mut open = true;
     let mut lost = pin!(leader.lost());

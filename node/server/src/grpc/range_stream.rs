@@ -10,7 +10,7 @@ use futures_util::stream;
 use http::{Request, Response};
 use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::request_body::RequestBody;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::{
     Call, Next, Request as RouterRequest, Response as RouterResponse, Route,
 };
@@ -106,7 +106,7 @@ impl Pages {
             let page = self.read_page(&mut Delivery::new(None)).await;
             self.begin_page(page.map_err(|failure| match failure {
                 // The revision was readable when the stream began.
-                Failure::Refused(Refusal::Compacted) => {
+                Failure::Refused(RequestError::Compacted) => {
                     FailureMode::Retryable.status(ValuesRemoved)
                 }
                 Failure::Refused(_) | Failure::Unavailable(_) => status(failure),

@@ -149,7 +149,7 @@ impl<'a> Calls<'a> {
         if route.may_need_features() {
             route.enable_features(&self.member.store(), &self.member.releases.levels())?;
         }
-        Ok(route.with_sole_voter(self.member.status.is_alone()))
+        Ok(route.with_sole_voter(self.member.status.is_sole_voter()))
     }
 
     /// Runs a call until it has a page to send or is done.
@@ -227,14 +227,14 @@ impl<'a> Calls<'a> {
     /// skipped unless the caller requires one.
     fn admission_state(&self, call: &Call) -> MemberState {
         let needs_leader = matches!(call.caller, Caller::Client { needs_leader: true, .. });
-        let led = !needs_leader || self.member.status.follows_leader();
+        let has_leader = !needs_leader || self.member.status.follows_leader();
         let outdated = self.member.releases.has_old_members();
         let versions = match call.request.needs_versions() {
             true => self.member.releases.can_read_versions(&self.member.store()),
             false => Ok(()),
         };
         let (ready, learner) = (self.member.waiters.is_ready(), self.member.is_learner());
-        MemberState { ready, led, outdated, learner, versions }
+        MemberState { ready, has_leader, outdated, learner, versions }
     }
 
     /// Submits the call's next request to consensus. Also returns its kind, for metrics.

@@ -321,7 +321,7 @@ impl Calls {
 #[cfg(test)]
 mod tests {
     use quorate_common::metrics::scrape::Scrape;
-    use quorate_reached::fuzz::Fuzz;
+    use quorate_fuzz::fuzz::Fuzz;
 
     use super::*;
 

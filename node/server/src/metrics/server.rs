@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use quorate_common::metric_group;
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::request::RequestOutcome;
 
 /// The latency above which a ReadIndex request is slow. etcd retries it after this time.
@@ -93,7 +93,7 @@ impl Server {
     }
 
     /// Counts the result of a learner promotion, on the leader.
-    pub fn count_promotion(&self, done: Result<(), Refusal>) {
+    pub fn count_promotion(&self, done: Result<(), RequestError>) {
         match done {
             Ok(()) => self.promotions.inc(),
             Err(reason) => self.refused_promotions.with_label_values(&[reason.status().1]).inc(),

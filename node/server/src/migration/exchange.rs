@@ -29,7 +29,7 @@ use super::data_file::DataFile;
 use crate::datadir::fence::Fence;
 use crate::error::Cause;
 use crate::link::Dialer;
-use crate::peer::error::RequestError;
+use crate::peer::error::PeerRequestError;
 use crate::peer::handshake::Handshake;
 use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member};
 
@@ -77,12 +77,12 @@ impl Exchange {
     /// Requests the status of `peer`, at the first of its URLs that responds.
     pub async fn contact(&self, peer: NodeId) {
         let expected = Identity { member: peer, ..self.own };
-        let mut response = Err(RequestError::Failed("it has no valid peer URL".to_owned()));
+        let mut response = Err(PeerRequestError::Failed("it has no valid peer URL".to_owned()));
         for url in self.urls(peer) {
             response =
                 migration_request::exchange((&url, &self.dialer), expected, &self.status()).await;
             // While etcd runs at one of its URLs, a process at another is a copy.
-            if response.as_ref().err().is_none_or(|error| *error == RequestError::RunsEtcd) {
+            if response.as_ref().err().is_none_or(|error| *error == PeerRequestError::RunsEtcd) {
                 break;
             }
         }

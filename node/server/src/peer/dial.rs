@@ -14,7 +14,7 @@ use quorate_core::startup::Start;
 use quorate_core::types::NodeId;
 use tokio::task::AbortHandle;
 
-use super::error::RequestError;
+use super::error::PeerRequestError;
 use super::handshake::{self, Handshake, PATH};
 use super::{deferral, directory_headers, identity_check, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
@@ -128,10 +128,10 @@ pub async fn rejection_text(response: Response<Incoming>) -> String {
 }
 
 /// Reads the status and the reason from an error response.
-pub async fn read_error(response: Response<Incoming>) -> RequestError {
+pub async fn read_error(response: Response<Incoming>) -> PeerRequestError {
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_REASON_BYTES).collect().await;
     let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
     let text = text.unwrap_or_default();
-    RequestError::Rejected(handshake::PeerRejection { status, text, directory: None })
+    PeerRequestError::Rejected(handshake::PeerRejection { status, text, directory: None })
 }

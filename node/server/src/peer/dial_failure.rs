@@ -5,7 +5,7 @@ use quorate_common::net::tcp::DialError;
 use quorate_core::api::diagnosispb::DialFailure;
 
 use super::dial::RUNS_ETCD;
-use super::error::RequestError;
+use super::error::PeerRequestError;
 use super::handshake::OTHER_CLUSTER;
 
 /// Peers of every release give the reason for a rejection only as text. The first match decides.
@@ -28,7 +28,7 @@ pub fn classify(error: &DialError) -> DialFailure {
 }
 
 /// Like [`classify`], for the result of a request.
-pub fn of_request<T>(result: &Result<T, RequestError>) -> DialFailure {
+pub fn of_request<T>(result: &Result<T, PeerRequestError>) -> DialFailure {
     result.as_ref().err().map_or(DialFailure::None, |error| of_text(&error.to_string()))
 }
 

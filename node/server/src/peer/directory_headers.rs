@@ -10,7 +10,7 @@
 //! Older releases neither send nor read these headers, and are accepted by member ID alone.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use quorate_core::startup::{Earlier, Incarnation, Introduction, Refusal, Start};
+use quorate_core::startup::{Earlier, Incarnation, Introduction, RejectReason, Start};
 use quorate_core::types::NodeId;
 
 use super::handshake;
@@ -77,15 +77,15 @@ fn parse_earlier(text: &str) -> Option<Earlier> {
 }
 
 /// Builds the rejection of a member's data directory.
-pub fn rejection(member: NodeId, reason: Refusal) -> handshake::PeerRejection {
+pub fn rejection(member: NodeId, reason: RejectReason) -> handshake::PeerRejection {
     let text = match reason {
-        Refusal::Seen | Refusal::Replaced => {
+        RejectReason::Seen | RejectReason::Replaced => {
             format!("{member} is registered with another data directory")
         }
-        Refusal::Copy => {
+        RejectReason::Copy => {
             format!("the data directory of {member} is an older copy of the registered one")
         }
-        Refusal::Removed => format!("{member} was removed from this cluster"),
+        RejectReason::Removed => format!("{member} was removed from this cluster"),
     };
     handshake::PeerRejection {
         status: StatusCode::PRECONDITION_FAILED,
@@ -95,13 +95,13 @@ pub fn rejection(member: NodeId, reason: Refusal) -> handshake::PeerRejection {
 }
 
 /// Adds the header with the reason for rejecting a directory.
-pub fn write_rejection(reason: Refusal, headers: &mut HeaderMap) {
+pub fn write_rejection(reason: RejectReason, headers: &mut HeaderMap) {
     headers.insert(REFUSED, HeaderValue::from_static(reason.name()));
 }
 
 /// Reads the reason why the peer rejected this member's directory, if it did.
-pub fn read_rejection(headers: &HeaderMap) -> Option<Refusal> {
-    Refusal::from_name(headers.get(REFUSED)?.to_str().ok()?)
+pub fn read_rejection(headers: &HeaderMap) -> Option<RejectReason> {
+    RejectReason::from_name(headers.get(REFUSED)?.to_str().ok()?)
 }
 
 #[cfg(test)]
@@ -141,7 +141,9 @@ mod tests {
 
     #[test]
     fn rejection_reason_round_trips() {
-        for reason in [Refusal::Seen, Refusal::Replaced, Refusal::Copy, Refusal::Removed] {
+        for reason in
+            [RejectReason::Seen, RejectReason::Replaced, RejectReason::Copy, RejectReason::Removed]
+        {
             let response = rejection(NodeId(9), reason).into_response();
             assert_eq!(read_rejection(response.headers()), Some(reason));
         }

@@ -8,7 +8,7 @@ use super::handshake::{OTHER_CLUSTER, PeerRejection};
 
 /// Why a request to a peer failed.
 #[derive(PartialEq, Eq, Debug)]
-pub enum RequestError {
+pub enum PeerRequestError {
     /// The peer responded with an error.
     Rejected(PeerRejection),
     /// The error for a peer that has not been replaced.
@@ -17,7 +17,7 @@ pub enum RequestError {
     Failed(String),
 }
 
-impl RequestError {
+impl PeerRequestError {
     /// Whether the peer does not serve the requested path.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Rejected(it) if it.status == StatusCode::NOT_FOUND)
@@ -29,13 +29,13 @@ impl RequestError {
     }
 }
 
-impl From<String> for RequestError {
+impl From<String> for PeerRequestError {
     fn from(reason: String) -> Self {
         Self::Failed(reason)
     }
 }
 
-impl fmt::Display for RequestError {
+impl fmt::Display for PeerRequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Rejected(rejection) => rejection.fmt(f),
@@ -45,4 +45,4 @@ impl fmt::Display for RequestError {
     }
 }
 
-impl std::error::Error for RequestError {}
+impl std::error::Error for PeerRequestError {}

@@ -79,7 +79,7 @@ pub struct PeerRejection {
     /// The error message.
     pub text: String,
     /// Set if the sender's data directory is the cause.
-    pub directory: Option<startup::Refusal>,
+    pub directory: Option<startup::RejectReason>,
 }
 
 /// Whether the headers request or accept the protocol upgrade.

@@ -19,7 +19,7 @@ use quorate_core::types::NodeId;
 use tonic::body::Body;
 
 use super::dial::{read_error, request};
-use super::error::RequestError;
+use super::error::PeerRequestError;
 use super::handshake::{Handshake, PeerRejection};
 use super::{deferral, directory_headers, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
@@ -83,8 +83,8 @@ pub async fn send(
     (urls, dialer): (&[String], &Dialer),
     peer: NodeId,
     directory: &DirectoryIdentity,
-) -> Result<startup::JoinReply, RequestError> {
-    let mut last_error = RequestError::Failed("the member has no peer URL".to_owned());
+) -> Result<startup::JoinReply, PeerRequestError> {
+    let mut last_error = PeerRequestError::Failed("the member has no peer URL".to_owned());
     for url in urls {
         let url = url.parse()?;
         let result = async {
@@ -99,7 +99,7 @@ pub async fn send(
                     return Ok(reply);
                 }
                 last_error =
-                    RequestError::Failed("the peer's data directory has changed".to_owned());
+                    PeerRequestError::Failed("the peer's data directory has changed".to_owned());
             }
             Err(error) => last_error = error,
         }
@@ -111,7 +111,7 @@ async fn send_to(
     (stream, url): (Stream, &Url),
     peer: NodeId,
     directory: &DirectoryIdentity,
-) -> Result<(startup::JoinReply, Option<Introduction>), RequestError> {
+) -> Result<(startup::JoinReply, Option<Introduction>), PeerRequestError> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);

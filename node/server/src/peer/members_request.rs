@@ -25,7 +25,7 @@ use quorate_core::version::{ClusterVersion, Release};
 use tonic::body::Body;
 
 use super::dial::read_error;
-use super::error::RequestError;
+use super::error::PeerRequestError;
 use super::handshake::number;
 use crate::link::Dialer;
 use crate::member::Member;
@@ -69,7 +69,7 @@ pub fn respond(member: &Member) -> Response<Body> {
 pub async fn send(
     url: &Url,
     dialer: &Dialer,
-) -> Result<(RunningCluster, ClusterVersion), RequestError> {
+) -> Result<(RunningCluster, ClusterVersion), PeerRequestError> {
     let stream = dialer.open(url).await?;
     dialer.wait(TIMEOUT, send_to(stream, url)).await?
 }
@@ -78,7 +78,7 @@ pub async fn send(
 pub async fn send_to(
     stream: Stream,
     url: &Url,
-) -> Result<(RunningCluster, ClusterVersion), RequestError> {
+) -> Result<(RunningCluster, ClusterVersion), PeerRequestError> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);

@@ -23,7 +23,7 @@ use quorate_core::wal::Identity;
 use tonic::body::Body;
 
 use super::dial::read_error;
-use super::error::RequestError;
+use super::error::PeerRequestError;
 use super::http_request::send;
 
 /// The path of an exchange.
@@ -39,7 +39,7 @@ pub async fn exchange(
     peer: (&Url, &Dialer),
     expected: Identity,
     own: &Status,
-) -> Result<Status, RequestError> {
+) -> Result<Status, PeerRequestError> {
     let status = read_status(post(peer, PATH, own).await?, peer.1).await?;
     let Identity { cluster, member } = status.identity();
     if status.identity() != expected {
@@ -53,7 +53,7 @@ pub async fn download(
     peer: (&Url, &Dialer),
     own: &Status,
     owner: NodeId,
-) -> Result<Incoming, RequestError> {
+) -> Result<Incoming, PeerRequestError> {
     post(peer, &format!("{PATH}/{owner}"), own).await
 }
 
@@ -77,12 +77,16 @@ pub fn respond(own: Option<&Status>) -> Response<Body> {
     with_type(StatusCode::OK, HeaderValue::from_static("application/protobuf"), own.encode_to_vec())
 }
 
-async fn post(peer: (&Url, &Dialer), path: &str, own: &Status) -> Result<Incoming, RequestError> {
+async fn post(
+    peer: (&Url, &Dialer),
+    path: &str,
+    own: &Status,
+) -> Result<Incoming, PeerRequestError> {
     let request = async {
         let response = send(peer, Method::POST, path, Bytes::from(own.encode_to_vec())).await?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
-            StatusCode::NOT_FOUND => Err(RequestError::RunsEtcd),
+            StatusCode::NOT_FOUND => Err(PeerRequestError::RunsEtcd),
             _ => Err(read_error(response).await),
         }
     };

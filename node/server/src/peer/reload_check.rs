@@ -13,7 +13,7 @@ use quorate_core::api::diagnosispb::DialFailure;
 use quorate_core::types::NodeId;
 use tokio::time::sleep;
 
-use super::error::RequestError;
+use super::error::PeerRequestError;
 use super::{dial_failure, members_request};
 use crate::link::{Link, Peers};
 use crate::member::Member;
@@ -114,8 +114,10 @@ async fn try_url(link: &Link, url: &Url) -> Handshake {
     };
     // In TLS 1.3, the server rejects a client certificate only after the client has finished.
     match link.dialer.wait(members_request::TIMEOUT, members_request::send_to(stream, url)).await {
-        Ok(Err(RequestError::Failed(reason))) if url.is_secure() => Handshake::Rejected(reason),
-        Ok(Err(RequestError::Failed(_))) | Err(_) => Handshake::Unreached(DialFailure::NoResponse),
+        Ok(Err(PeerRequestError::Failed(reason))) if url.is_secure() => Handshake::Rejected(reason),
+        Ok(Err(PeerRequestError::Failed(_))) | Err(_) => {
+            Handshake::Unreached(DialFailure::NoResponse)
+        }
         Ok(_) => Handshake::Succeeded,
     }
 }

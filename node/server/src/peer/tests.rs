@@ -4,7 +4,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use quorate_core::startup::{Earlier, Incarnation, Introduction, Start};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 
 use super::handshake::{self, Handshake};
 use super::{directory_headers, evidence_header};

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use quorate_common::clock::{TICK, passed};
 use quorate_core::api::etcdserverpb::CompactionRequest;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::maintenance::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
@@ -44,7 +44,7 @@ async fn compact(member: &Member, revision: i64) -> bool {
             tracing::info!(revision, "compacted history");
             true
         }
-        Err(Failure::Refused(Refusal::Compacted)) => true,
+        Err(Failure::Refused(RequestError::Compacted)) => true,
         Err(error) => {
             tracing::warn!(revision, "cannot compact history yet: {error}");
             false

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use crate::link::Peers;
 use crate::member::Member;
 use crate::peer::acceptor::{Acceptor, OnceJoined};
-use crate::peer::error::RequestError;
+use crate::peer::error::PeerRequestError;
 use crate::peer::{dial_failure, join_request};
 
 /// The interval between ticks of the state machine.
@@ -106,7 +106,7 @@ struct JoinLog {
     /// The last warning, which is not repeated.
     warned: String,
     /// The last error of each member, which is not repeated either.
-    errors: BTreeMap<NodeId, RequestError>,
+    errors: BTreeMap<NodeId, PeerRequestError>,
 }
 
 impl JoinLog {
@@ -114,7 +114,11 @@ impl JoinLog {
         Self { since: Instant::now(), warned: String::new(), errors: BTreeMap::new() }
     }
 
-    fn on_reply(&mut self, peer: NodeId, reply: Result<startup::JoinReply, RequestError>) -> Input {
+    fn on_reply(
+        &mut self,
+        peer: NodeId,
+        reply: Result<startup::JoinReply, PeerRequestError>,
+    ) -> Input {
         match reply {
             Ok(reply) => Input::Answered(peer, reply),
             Err(error) => {
@@ -151,7 +155,8 @@ impl JoinLog {
         });
         let others = others.collect::<Vec<_>>().join(", ");
         let is_other_cluster = newcomer.answers().any(|(peer, reply)| {
-            reply.is_none() && self.errors.get(&peer).is_some_and(RequestError::is_cluster_mismatch)
+            reply.is_none()
+                && self.errors.get(&peer).is_some_and(PeerRequestError::is_cluster_mismatch)
         });
         let added = if is_other_cluster {
             "; if it was added to a running cluster, empty its --data-dir and start it with \

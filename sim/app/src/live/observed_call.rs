@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{
@@ -206,7 +206,7 @@ impl ObservedCall {
             return self.log(outcome);
         }
         self.fail(outcome);
-        if message == Refusal::LeaseNotFound.status().1 {
+        if message == RequestError::LeaseNotFound.status().1 {
             collect_applied(&self.call.sim.0.cluster, &self.observer);
             let state = lock(&self.state);
             let line = self.failure(&state, outcome);

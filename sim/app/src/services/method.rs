@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Uri;
 use http::request::Parts;
 use prost::Message;
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::{
     AlarmRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, MemberListRequest, WatchRequest,
@@ -113,7 +113,7 @@ impl Method {
                 _ => Err(Status::unimplemented("changing an alarm is not simulated")),
             },
             // The request is not decoded, because it has a password.
-            AUTHENTICATE => Err(failed(Refusal::AuthNotEnabled.into())),
+            AUTHENTICATE => Err(failed(RequestError::AuthNotEnabled.into())),
             // prost decodes a `String` as a message with that one field.
             "/grpc.health.v1.Health/Check" => decode(bytes).map(Health::Check).map(Decoded::Health),
             "/grpc.health.v1.Health/Watch" => decode(bytes).map(Health::Watch).map(Decoded::Health),

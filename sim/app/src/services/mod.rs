@@ -182,7 +182,7 @@ impl Handler<'_> {
             leases::on_renewal(self.call, lease).await;
             self.server.call(request, false).await.map_err(failed)
         });
-        let mut renewals = renewals.buffered(KeepAliveLimits::REAL.asked).boxed();
+        let mut renewals = renewals.buffered(KeepAliveLimits::DEFAULT.asked).boxed();
         let send = async {
             while let Some(Response::KeepAlive(renewed)) = renewals.try_next().await? {
                 self.client.send(renewed).await;

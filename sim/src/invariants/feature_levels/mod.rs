@@ -14,7 +14,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Failure, Refusal, Unavailable};
+use quorate_core::api::{Failure, RequestError, Unavailable};
 use quorate_core::feature::FeatureLevel;
 use quorate_core::request::RequestOutcome;
 use quorate_core::router::Request;
@@ -136,7 +136,7 @@ impl Checker for FeatureLevels {
             return Ok(());
         };
         let is_expected = match error {
-            Failure::Refused(Refusal::DuplicateKey) => {
+            Failure::Refused(RequestError::DuplicateKey) => {
                 matches!(expected, Expected::Invalid | Expected::OldMember(_))
             }
             Failure::Unavailable(Unavailable::UnknownRelease) => {
@@ -188,7 +188,7 @@ impl Checker for FeatureLevels {
 /// Whether an alarm or a missing permission rejected an entry before its transaction began.
 fn is_rejected_before_txn(response: &RequestOutcome) -> bool {
     let RequestOutcome::Applied(Err(error)) = response else { return false };
-    is_auth_error(*error) || matches!(error, Refusal::NoSpace | Refusal::Corrupt)
+    is_auth_error(*error) || matches!(error, RequestError::NoSpace | RequestError::Corrupt)
 }
 
 fn mismatch(member: usize, action: &str, number: u32, expected: Expected) -> Check {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::api::{Failure, Login, Refusal};
+use quorate_core::api::{Failure, Login, RequestError};
 use quorate_core::router::Response;
 
 use super::users::Users;
@@ -17,18 +17,18 @@ use crate::workloads::tokens::signed_read;
 
 impl Users {
     /// Returns the error that a read with this JWT must get, if any.
-    fn jwt_error(&self, login: &Login) -> Option<Refusal> {
+    fn jwt_error(&self, login: &Login) -> Option<RequestError> {
         if !self.auth_enabled {
             return None;
         }
         if login.revision.is_some_and(|revision| revision < self.revision) {
-            return Some(Refusal::OldToken);
+            return Some(RequestError::OldToken);
         }
         if !self.is_valid(login) {
-            return Some(Refusal::InvalidToken);
+            return Some(RequestError::InvalidToken);
         }
         access_denial(self, Some(login), of_range(&signed_read()))
-            .map(|_| Refusal::PermissionDenied)
+            .map(|_| RequestError::PermissionDenied)
     }
 }
 
@@ -38,8 +38,10 @@ impl Permissions {
         let what = match result {
             Ok(Response::LoggedIn(..)) => return Ok(()),
             // The password may be mistyped, or the user deleted.
-            Err(Failure::Unavailable(_) | Failure::Refused(Refusal::AuthFailed)) => return Ok(()),
-            Err(Failure::Refused(Refusal::AuthNotEnabled))
+            Err(Failure::Unavailable(_) | Failure::Refused(RequestError::AuthFailed)) => {
+                return Ok(());
+            }
+            Err(Failure::Refused(RequestError::AuthNotEnabled))
                 if !self.is_auth_enabled(cluster, member) =>
             {
                 return Ok(());

@@ -20,7 +20,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, Command, v2_change};
-use quorate_core::api::{Credentials, Failure, Login, Refusal, Subject};
+use quorate_core::api::{Credentials, Failure, Login, RequestError, Subject};
 use quorate_core::request::RequestOutcome;
 use quorate_core::router::Request;
 use quorate_core::store::Store;
@@ -224,7 +224,7 @@ impl Checker for Permissions {
         call: ClientCall,
         reply: &Reply,
     ) -> Check {
-        let Reply::Failed(Failure::Refused(Refusal::PermissionDenied)) = reply else {
+        let Reply::Failed(Failure::Refused(RequestError::PermissionDenied)) = reply else {
             return Ok(());
         };
         let ClientCall { number, pending: Some((request, credentials)) } = call else {
@@ -321,8 +321,11 @@ fn keys_of_leases(store: &Store, command: &Command) -> Vec<Vec<u8>> {
 }
 
 /// Whether the error means that the caller lacks a permission or is not authenticated.
-pub const fn is_denial(reason: Refusal) -> bool {
-    matches!(reason, Refusal::PermissionDenied | Refusal::UserEmpty | Refusal::InvalidToken)
+pub const fn is_denial(reason: RequestError) -> bool {
+    matches!(
+        reason,
+        RequestError::PermissionDenied | RequestError::UserEmpty | RequestError::InvalidToken
+    )
 }
 
 /// Explains why an entry should not have been rejected with this error, if so.
@@ -330,7 +333,7 @@ fn unjustified_rejection(
     users: &Users,
     command: &Command,
     leased: &[Vec<u8>],
-    reason: Refusal,
+    reason: RequestError,
 ) -> Option<String> {
     let action = command.action.as_ref()?;
     let subject = Subject::of_command(command.caller.as_ref());

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::{
     AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,
     AuthUserListResponse,
 };
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::{Request, Response};
 
 use super::Permissions;
@@ -37,27 +37,33 @@ impl QueryResult {
 
 impl Users {
     /// Returns the result that a user's query must have.
-    fn expected_result(&self, caller: &str, request: &Request) -> Result<QueryResult, Refusal> {
+    fn expected_result(
+        &self,
+        caller: &str,
+        request: &Request,
+    ) -> Result<QueryResult, RequestError> {
         let caller_user = self.users.get(caller);
         let is_own = match request {
             Request::User(name) => name == caller,
             Request::Role(name) => {
                 name != ROOT && caller_user.is_some_and(|it| it.roles.contains(name))
             }
-            _ if self.auth_enabled && caller_user.is_none() => return Err(Refusal::UserNotFound),
+            _ if self.auth_enabled && caller_user.is_none() => {
+                return Err(RequestError::UserNotFound);
+            }
             _ => false,
         };
         if self.auth_enabled && !is_own && !self.is_root(caller) {
-            return Err(Refusal::PermissionDenied);
+            return Err(RequestError::PermissionDenied);
         }
         let names = |names: Vec<&String>| QueryResult::Names(names.into_iter().cloned().collect());
         Ok(match request {
             Request::AuthStatus => QueryResult::Status(self.auth_enabled, self.revision.max(1)),
             Request::Users => names(self.users.keys().collect()),
             Request::Roles => names(self.roles.keys().collect()),
-            Request::User(name) => {
-                names(self.users.get(name).ok_or(Refusal::UserNotFound)?.roles.iter().collect())
-            }
+            Request::User(name) => names(
+                self.users.get(name).ok_or(RequestError::UserNotFound)?.roles.iter().collect(),
+            ),
             Request::Role(name) if name == ROOT && self.roles.contains_key(ROOT) => {
                 let (perm_type, range_end) = (Type::Readwrite.into(), vec![0].into());
                 QueryResult::Permissions(vec![Permission {
@@ -68,7 +74,7 @@ impl Users {
             }
             Request::Permit(_) => QueryResult::Names(Vec::new()),
             Request::Role(name) => {
-                QueryResult::sorted(self.roles.get(name).ok_or(Refusal::RoleNotFound)?.clone())
+                QueryResult::sorted(self.roles.get(name).ok_or(RequestError::RoleNotFound)?.clone())
             }
             other => panic!("{other:?} is not an auth query"),
         })

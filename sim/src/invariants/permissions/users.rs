@@ -7,7 +7,7 @@ use quorate_checks::history::KeyRange;
 use quorate_core::api::authpb::Permission;
 use quorate_core::api::authpb::permission::Type;
 use quorate_core::api::wire::auth_command::Change;
-use quorate_core::api::{Login, Refusal};
+use quorate_core::api::{Login, RequestError};
 use quorate_core::store::Store;
 
 use crate::invariants::wording;
@@ -73,7 +73,7 @@ impl Users {
     }
 
     /// Returns every error with which a change may be rejected. If there is none, it must succeed.
-    pub fn possible_errors(&self, change: &Change) -> Vec<Refusal> {
+    pub fn possible_errors(&self, change: &Change) -> Vec<RequestError> {
         let mut reasons = Vec::new();
         let mut add = |error, holds: bool| reasons.extend(holds.then_some(error));
         let (has_user, has_role) = (
@@ -83,61 +83,61 @@ impl Users {
         let has = |user: &String, role: &String| {
             self.users.get(user).is_some_and(|user| user.roles.contains(role))
         };
-        let managed = Refusal::InvalidAuthManagement;
+        let managed = RequestError::InvalidAuthManagement;
         match change {
             Change::Enable(_) if self.auth_enabled => {}
             Change::Enable(_) => {
-                add(Refusal::NoRootUser, !self.users.contains_key(ROOT));
-                add(Refusal::NoRootRole, !self.is_root(ROOT));
+                add(RequestError::NoRootUser, !self.users.contains_key(ROOT));
+                add(RequestError::NoRootRole, !self.is_root(ROOT));
             }
             Change::UserAdd(add_user) => {
-                add(Refusal::UserEmpty, add_user.name.is_empty());
-                add(Refusal::UserExists, has_user(&add_user.name));
+                add(RequestError::UserEmpty, add_user.name.is_empty());
+                add(RequestError::UserExists, has_user(&add_user.name));
             }
             Change::UserDelete(delete) => {
                 add(managed, self.auth_enabled && delete.name == ROOT);
-                add(Refusal::UserNotFound, !has_user(&delete.name));
+                add(RequestError::UserNotFound, !has_user(&delete.name));
             }
-            Change::UserChangePassword(it) => add(Refusal::UserNotFound, !has_user(&it.name)),
+            Change::UserChangePassword(it) => add(RequestError::UserNotFound, !has_user(&it.name)),
             Change::UserGrantRole(grant) => {
-                add(Refusal::UserNotFound, !has_user(&grant.user));
-                add(Refusal::RoleNotFound, !has_role(&grant.role) && grant.role != ROOT);
+                add(RequestError::UserNotFound, !has_user(&grant.user));
+                add(RequestError::RoleNotFound, !has_role(&grant.role) && grant.role != ROOT);
             }
             Change::UserRevokeRole(revoke) => {
                 add(managed, self.auth_enabled && revoke.name == ROOT && revoke.role == ROOT);
-                add(Refusal::UserNotFound, !has_user(&revoke.name));
-                add(Refusal::RoleNotGranted, !has(&revoke.name, &revoke.role));
+                add(RequestError::UserNotFound, !has_user(&revoke.name));
+                add(RequestError::RoleNotGranted, !has(&revoke.name, &revoke.role));
             }
             Change::RoleAdd(add_role) => {
-                add(Refusal::RoleEmpty, add_role.name.is_empty());
-                add(Refusal::RoleExists, has_role(&add_role.name));
+                add(RequestError::RoleEmpty, add_role.name.is_empty());
+                add(RequestError::RoleExists, has_role(&add_role.name));
             }
             Change::RoleDelete(delete) => {
                 add(managed, self.auth_enabled && delete.role == ROOT);
-                add(Refusal::RoleNotFound, !has_role(&delete.role));
+                add(RequestError::RoleNotFound, !has_role(&delete.role));
             }
             Change::RoleGrantPermission(grant) => {
                 let empty = |it: &Permission| {
                     it.key.is_empty() || !KeyRange::new(&it.key, &it.range_end).contains(&it.key)
                 };
-                add(Refusal::NoPermission, grant.perm.is_none());
+                add(RequestError::NoPermission, grant.perm.is_none());
                 add(managed, grant.perm.as_ref().is_some_and(empty));
-                add(Refusal::RoleNotFound, !has_role(&grant.name));
+                add(RequestError::RoleNotFound, !has_role(&grant.name));
             }
             Change::RoleRevokePermission(revoke) => {
                 let is_same_range =
                     |it: &Permission| (&it.key, &it.range_end) == (&revoke.key, &revoke.range_end);
                 let granted = self.roles.get(&revoke.role);
-                add(Refusal::RoleNotFound, granted.is_none());
+                add(RequestError::RoleNotFound, granted.is_none());
                 add(
-                    Refusal::PermissionNotGranted,
+                    RequestError::PermissionNotGranted,
                     !granted.is_some_and(|it| it.iter().any(is_same_range)),
                 );
             }
             Change::LogIn(log_in) => {
                 let user = self.users.get(&log_in.user);
                 let is_old = user.is_some_and(|user| log_in.revision < user.since);
-                add(Refusal::OldToken, is_old);
+                add(RequestError::OldToken, is_old);
             }
             Change::Disable(_) => {}
         }

@@ -13,7 +13,7 @@ use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::{Compare, RangeRequest, RangeResponse, ResponseHeader};
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::Response;
 use quorate_core::store::{InParts, Step};
 
@@ -83,8 +83,12 @@ impl Checker for RangeOptions {
             }
             Ok(other) => panic!("unexpected response to a range: {other:?}"),
             // Its revision may have been compacted since it was chosen.
-            Err(Failure::Unavailable(_) | Failure::Refused(Refusal::Compacted)) => return Ok(()),
-            Err(Failure::Refused(Refusal::FutureRevision)) if request.revision > 0 => return Ok(()),
+            Err(Failure::Unavailable(_) | Failure::Refused(RequestError::Compacted)) => {
+                return Ok(());
+            }
+            Err(Failure::Refused(RequestError::FutureRevision)) if request.revision > 0 => {
+                return Ok(());
+            }
             Err(Failure::Refused(error)) => panic!("{request:?} is rejected: {error}"),
         };
         let at = if request.revision > 0 { request.revision } else { revision };

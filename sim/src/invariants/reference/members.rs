@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::wire::{MemberChange, Publish, Voters};
@@ -46,13 +46,17 @@ impl Members {
     }
 
     /// Reports each error with which a change may be rejected.
-    pub fn possible_errors(&self, request: &MemberChange, add: &mut impl FnMut(Refusal, bool)) {
+    pub fn possible_errors(
+        &self,
+        request: &MemberChange,
+        add: &mut impl FnMut(RequestError, bool),
+    ) {
         let Some(change) = &request.change else { return };
         let stays = |member: &&Member| !member.is_learner && !self.leaving.contains(&member.id);
         let staying: Vec<&Member> = self.listed.values().filter(stays).collect();
         let started = |members: &[&Member]| members.iter().filter(|it| !it.name.is_empty()).count();
         let active = |members: &[&Member]| {
-            members.iter().filter(|member| request.heard.contains(&member.id)).count()
+            members.iter().filter(|member| request.active.contains(&member.id)).count()
         };
         let taken = |urls: &[String], id: u64| {
             let others = self.listed.values().filter(|other| other.id != id);
@@ -68,18 +72,18 @@ impl Members {
                 let learners = self.listed.values().filter(|it| it.is_learner).count();
                 let is_full = learners as u64 >= u64::from(request.most_learners);
                 add(
-                    Refusal::NotEnoughStarted,
+                    RequestError::NotEnoughStarted,
                     strict && !member.is_learner && started(&staying) < larger,
                 );
-                add(Refusal::Unhealthy, strict && active(&staying) < larger);
-                add(Refusal::MemberNotFound, self.removed.contains(&member.id));
-                add(Refusal::MemberExists, self.listed.contains_key(&member.id));
-                add(Refusal::PeerUrlsExist, taken(&member.peer_ur_ls, member.id));
-                add(Refusal::TooManyLearners, member.is_learner && is_full);
+                add(RequestError::Unhealthy, strict && active(&staying) < larger);
+                add(RequestError::MemberNotFound, self.removed.contains(&member.id));
+                add(RequestError::MemberExists, self.listed.contains_key(&member.id));
+                add(RequestError::PeerUrlsExist, taken(&member.peer_ur_ls, member.id));
+                add(RequestError::TooManyLearners, member.is_learner && is_full);
             }
             Change::Remove(id) => {
                 let member = self.listed.get(id);
-                add(Refusal::MemberNotFound, member.is_none());
+                add(RequestError::MemberNotFound, member.is_none());
                 if member.is_none_or(|member| member.is_learner) {
                     return;
                 }
@@ -87,21 +91,21 @@ impl Members {
                     staying.iter().copied().filter(|it| it.id != *id).collect();
                 let (quorum, is_missed) = (quorum_of(rest.len()), rest.len() < staying.len());
                 let few = rest.is_empty() || (request.strict && started(&rest) < quorum);
-                let is_up = is_missed && request.heard.contains(id);
-                add(Refusal::NotEnoughStarted, few);
-                add(Refusal::Unhealthy, request.strict && is_up && active(&rest) < quorum);
+                let is_up = is_missed && request.active.contains(id);
+                add(RequestError::NotEnoughStarted, few);
+                add(RequestError::Unhealthy, request.strict && is_up && active(&rest) < quorum);
             }
             Change::Promote(id) => {
                 let member = self.listed.get(id);
-                add(Refusal::MemberNotFound, member.is_none());
-                add(Refusal::NotLearner, member.is_some_and(|member| !member.is_learner));
-                add(Refusal::LearnerNotReady, !request.in_step.contains(id));
+                add(RequestError::MemberNotFound, member.is_none());
+                add(RequestError::NotLearner, member.is_some_and(|member| !member.is_learner));
+                add(RequestError::LearnerNotReady, !request.promotable.contains(id));
                 let few = request.strict && started(&staying) + 1 < larger;
-                add(Refusal::NotEnoughStarted, few);
+                add(RequestError::NotEnoughStarted, few);
             }
             Change::Update(member) => {
-                add(Refusal::MemberNotFound, !self.listed.contains_key(&member.id));
-                add(Refusal::PeerUrlsExist, taken(&member.peer_ur_ls, member.id));
+                add(RequestError::MemberNotFound, !self.listed.contains_key(&member.id));
+                add(RequestError::PeerUrlsExist, taken(&member.peer_ur_ls, member.id));
             }
         }
     }

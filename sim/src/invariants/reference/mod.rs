@@ -20,7 +20,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, v2_change};
-use quorate_core::api::{Failure, Refusal, Response};
+use quorate_core::api::{Failure, RequestError, Response};
 use quorate_core::raft::Entry;
 use quorate_core::request::RequestOutcome;
 use quorate_core::store::{AppliedStep, Effects, Fact, Span, Store};
@@ -59,7 +59,7 @@ pub struct Reference {
 #[derive(Debug, Default)]
 struct Expected {
     /// The acceptable errors. If this is empty, the model knows no reason to reject the entry.
-    errors: Vec<Refusal>,
+    errors: Vec<RequestError>,
     /// Its response, unless another checker verifies that.
     response: Option<Response>,
     /// The lease changes that it must report to consensus.
@@ -192,31 +192,34 @@ impl Reference {
     }
 
     /// Returns every error with which an entry may be rejected.
-    fn possible_errors(&self, action: &Action) -> Vec<Refusal> {
+    fn possible_errors(&self, action: &Action) -> Vec<RequestError> {
         let mut errors = Vec::new();
         let mut add = |error, holds: bool| errors.extend(holds.then_some(error));
         if !self.alarms.is_empty() {
-            add(Refusal::Corrupt, self.is_raised(AlarmType::Corrupt) && is_client_write(action));
-            add(Refusal::NoSpace, self.is_raised(AlarmType::Nospace) && needs_space(action));
+            add(
+                RequestError::Corrupt,
+                self.is_raised(AlarmType::Corrupt) && is_client_write(action),
+            );
+            add(RequestError::NoSpace, self.is_raised(AlarmType::Nospace) && needs_space(action));
         }
         match action {
             Action::Put(put) => {
-                add(Refusal::LeaseNotFound, !self.may_attach(put.lease));
-                add(Refusal::KeyNotFound, self.keys.requires_missing_key(put));
+                add(RequestError::LeaseNotFound, !self.may_attach(put.lease));
+                add(RequestError::KeyNotFound, self.keys.requires_missing_key(put));
             }
             Action::Txn(txn) => {
                 self.keys.possible_errors(txn, &|lease| self.may_attach(lease), &mut add);
             }
             Action::Compact(request) => {
                 let before = self.keys.compacted.unwrap_or(-1);
-                add(Refusal::Compacted, request.revision <= before);
-                add(Refusal::FutureRevision, request.revision > self.keys.revision);
+                add(RequestError::Compacted, request.revision <= before);
+                add(RequestError::FutureRevision, request.revision > self.keys.revision);
             }
             Action::LeaseGrant(request) => {
-                add(Refusal::LeaseExists, self.leases.contains_key(&LeaseId(request.id)));
+                add(RequestError::LeaseExists, self.leases.contains_key(&LeaseId(request.id)));
             }
             Action::LeaseRevoke(request) => {
-                add(Refusal::LeaseNotFound, !self.leases.contains_key(&LeaseId(request.id)));
+                add(RequestError::LeaseNotFound, !self.leases.contains_key(&LeaseId(request.id)));
             }
             Action::MemberChange(change) => self.members.possible_errors(change, &mut add),
             _ => {}
@@ -228,11 +231,11 @@ impl Reference {
     fn difference_of_rest(
         &mut self,
         action: &Action,
-        actual: Option<&Result<Response, Refusal>>,
+        actual: Option<&Result<Response, RequestError>>,
         store: &Store,
     ) -> Option<String> {
         match (action, actual) {
-            (Action::MemberChange(change), _) if change.heard.is_empty() => {
+            (Action::MemberChange(change), _) if change.active.is_empty() => {
                 Some("the leader did not record its active peers".to_owned())
             }
             (_, Some(Err(_))) => None,
@@ -396,7 +399,10 @@ pub fn held_responses(effects: &Effects) -> Vec<(RequestId, RequestOutcome)> {
     held.release()
 }
 
-fn difference(expected: &Expected, actual: Option<&Result<Response, Refusal>>) -> Option<String> {
+fn difference(
+    expected: &Expected,
+    actual: Option<&Result<Response, RequestError>>,
+) -> Option<String> {
     let errors = &expected.errors;
     // A rejection is always returned immediately.
     let Some(actual) = actual else {
@@ -432,8 +438,8 @@ fn difference_of_leases(expected: &[Fact], actual: &[Fact]) -> Option<String> {
 }
 
 /// Whether an error concerns authentication or permissions, which another checker verifies.
-pub const fn is_auth_error(error: Refusal) -> bool {
-    is_denial(error) || matches!(error, Refusal::UserNotFound | Refusal::OldToken)
+pub const fn is_auth_error(error: RequestError) -> bool {
+    is_denial(error) || matches!(error, RequestError::UserNotFound | RequestError::OldToken)
 }
 
 /// Whether an action changes keys, leases or history on behalf of a client (MA-3).

@@ -9,7 +9,7 @@ use quorate_core::api::etcdserverpb::{
     Compare, RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnResponse,
 };
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::Request;
 use quorate_core::store::Store;
 
@@ -50,7 +50,7 @@ pub fn check(
         // `response_memory.rs` checks the cause.
         (Err(_), _) if read.interruption == Some(Interruption::Canceled) => None,
         (Err(Failure::Unavailable(_)), None) => None,
-        (Err(Failure::Refused(Refusal::Compacted)), None) if is_compacted => None,
+        (Err(Failure::Refused(RequestError::Compacted)), None) if is_compacted => None,
         (Err(reason), _) => Some(format!(
             "the error \"{reason}\" after {} bytes, with compact revision {compacted}; expected the \
              whole response",

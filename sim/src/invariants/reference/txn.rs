@@ -1,6 +1,6 @@
 //! The model's transactions, including nested ones.
 
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::{
@@ -18,18 +18,18 @@ impl Keys {
         &self,
         txn: &TxnRequest,
         may_attach: &impl Fn(i64) -> bool,
-        add: &mut impl FnMut(Refusal, bool),
+        add: &mut impl FnMut(RequestError, bool),
     ) {
         for operation in self.branch(txn, self.revision) {
             match &operation.request {
                 Some(Op::RequestRange(range)) => {
                     let (at, compacted) = (range.revision, self.compacted.unwrap_or(-1));
-                    add(Refusal::FutureRevision, at > self.revision);
-                    add(Refusal::Compacted, at != 0 && at < compacted);
+                    add(RequestError::FutureRevision, at > self.revision);
+                    add(RequestError::Compacted, at != 0 && at < compacted);
                 }
                 Some(Op::RequestPut(put)) => {
-                    add(Refusal::KeyNotFound, self.requires_missing_key(put));
-                    add(Refusal::LeaseNotFound, !may_attach(put.lease));
+                    add(RequestError::KeyNotFound, self.requires_missing_key(put));
+                    add(RequestError::LeaseNotFound, !may_attach(put.lease));
                 }
                 Some(Op::RequestTxn(nested)) => self.possible_errors(nested, may_attach, add),
                 Some(Op::RequestDeleteRange(_)) | None => {}

@@ -89,8 +89,8 @@ impl Stores {
         for rng in (0..MAX_STEPS).map(|step| rng.of(step)) {
             entries = &entries[self.step(entries, is_awaited)?..];
             if entries.is_empty() {
-                self.plain.sweep(usize::MAX);
-                self.image.push(self.stepped.sweep(usize::MAX).rows);
+                self.plain.remove_compacted(usize::MAX);
+                self.image.push(self.stepped.remove_compacted(usize::MAX).rows);
             }
             // Reads are expensive, so they become rarer later in the run.
             if self.unfinished > 0 && rng.named("read").below(4 + self.reads) < 4 {

@@ -4,7 +4,7 @@ mod model;
 
 use quorate_core::api::wire::V2Node;
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Response as Applied, V2Answer, V2Reason};
+use quorate_core::api::{Response as Applied, V2Reason, V2Response};
 use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Response, V2Get, V2Wait};
 
@@ -72,7 +72,7 @@ impl Checker for V2Keys {
         let CallOrigin::V2(number, since) = origin else { return Ok(()) };
         let Ok(Response::V2(response)) = actual else { return Ok(()) };
         let next = response.next_watch_index(since);
-        let V2Answer { index, outcome } = (**response).clone();
+        let V2Response { index, outcome } = (**response).clone();
         let outcome = outcome.map_err(|error| error.reason);
         let rng = cluster.keyed_rng("v2").of(u64::from(number));
         let what = if rng.named("kind").below(8) < 2 {

@@ -103,7 +103,7 @@ impl Plan {
         self
     }
 
-    /// Lets a compaction wait for slow readers in a few plans, as `Store::sweep` does.
+    /// Lets a compaction wait for slow readers in a few plans, as `Store::remove_compacted` does.
     pub(super) fn with_retained_records(mut self) -> Self {
         self.settings.retained_records = is_on(self.settings.seed, "retention");
         self

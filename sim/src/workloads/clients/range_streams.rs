@@ -7,7 +7,7 @@
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{RangeRequest, TxnRequest};
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::api::{Failure, Refusal};
+use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::{Request, Response, Route};
 use quorate_core::store::Step;
 
@@ -43,7 +43,7 @@ impl Clients {
         (client, number): (usize, u32),
         result: &CallResult,
     ) -> bool {
-        let compacted = matches!(result, Err(Failure::Refused(Refusal::Compacted)));
+        let compacted = matches!(result, Err(Failure::Refused(RequestError::Compacted)));
         let sent = self.pending_call(client, number).map(|call| call.sent_at);
         compacted
             && cluster.hosts[member].as_running().is_some_and(|it| it.installed_at >= sent)

@@ -211,7 +211,7 @@ impl State {
             store.keyspace.skip_revisions(self.slack + 2);
             store.keyspace.compact(store.revision()).expect("the revision is new");
             // etcd 3.4 takes its revision only from a compaction that has finished.
-            while store.sweep(SWEEP).left == Left::More {}
+            while store.remove_compacted(SWEEP).left == Left::More {}
         }
         Salvaged { store, losses, is_revision_unknown: self.is_revision_unknown }
     }

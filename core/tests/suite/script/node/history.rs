@@ -12,7 +12,7 @@ use quorate_core::api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest, TxnResponse,
 };
-use quorate_core::api::{KeyRange, Refusal};
+use quorate_core::api::{KeyRange, RequestError};
 use quorate_core::member::Input;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::store::{HashStep, Record, Written};
@@ -38,7 +38,7 @@ impl Node {
             }
             // Removes compacted records.
             "sweep" => {
-                let swept = self.store.sweep(words.count(1000)?);
+                let swept = self.store.remove_compacted(words.count(1000)?);
                 let gone: String =
                     swept.rows.iter().map(|row| format_record_key(&row.key)).collect();
                 self.rows.extend(swept.rows);
@@ -73,7 +73,7 @@ impl Node {
     }
 
     /// Submits a request, or prints its validation error.
-    fn submit(&mut self, make: impl FnOnce(RequestId) -> Result<Request, Refusal>) {
+    fn submit(&mut self, make: impl FnOnce(RequestId) -> Result<Request, RequestError>) {
         let id = self.waiters.id();
         match make(id) {
             Ok(request) => {

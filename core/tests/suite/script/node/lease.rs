@@ -1,7 +1,7 @@
 //! Script commands for leases. Lease IDs are small numbers, and may be negative.
 
 use bytes::Bytes;
-use quorate_core::api::Refusal;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use quorate_core::member::Input;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
@@ -54,7 +54,7 @@ impl Node {
         // A TTL request stores its lease ID in the waiter, to build the response.
         let ttl_lease = if verb == "ttl" { lease.0.to_be_bytes().to_vec() } else { Vec::new() };
         self.waiters.wait(id, 0, Bytes::from(ttl_lease)).expect("the waiters have capacity");
-        Ok(Input::Request(id, request.map_err(|error: Refusal| error.to_string())?))
+        Ok(Input::Request(id, request.map_err(|error: RequestError| error.to_string())?))
     }
 
     /// Formats the response to a keep-alive or TTL request.

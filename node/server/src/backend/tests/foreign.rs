@@ -1,6 +1,6 @@
 //! Fuzzes the journal and manifest parsers.
 
-use quorate_reached::fuzz::Fuzz;
+use quorate_fuzz::fuzz::Fuzz;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::scratch;

@@ -232,7 +232,7 @@ impl WriterProcess {
     fn next_rows(&mut self) -> Vec<Row> {
         let entries = 1 + self.random.below(5);
         self.apply(entries);
-        self.image.push(self.store.sweep(5).rows);
+        self.image.push(self.store.remove_compacted(5).rows);
         self.record("begin");
         self.image.take(&self.store).into_iter().flat_map(|batch| batch.rows).collect()
     }

@@ -4,7 +4,7 @@ use http::{HeaderMap, StatusCode};
 use quorate_common::grpc::protocol::status;
 use quorate_core::api::etcdserverpb::response_op::Response as Operation;
 use quorate_core::api::etcdserverpb::{ResponseHeader, TxnResponse, WatchCreateRequest};
-use quorate_core::api::{Refusal, Response as Applied, Subject, V2Answer, V2Reason};
+use quorate_core::api::{RequestError, Response as Applied, Subject, V2Reason, V2Response};
 use quorate_core::router::Response;
 use quorate_core::store::{InParts, Store};
 use quorate_core::watch::{CreateRequest, WatchRejection};
@@ -76,7 +76,7 @@ pub fn of_watch(store: &Store, client: &Subject, create: &WatchCreateRequest) ->
     });
     let is_compacted = (1..store.compact_revision()).contains(&create.start_revision);
     let outcome = match permitted {
-        Ok(()) if is_compacted => Outcome::of_status(&status(Refusal::Compacted)),
+        Ok(()) if is_compacted => Outcome::of_status(&status(RequestError::Compacted)),
         Ok(()) => Outcome::of_code(Code::Ok),
         Err(WatchRejection::Denied(rejection)) => Outcome::of_status(&status(rejection)),
         Err(
@@ -143,7 +143,7 @@ impl Effect {
         }
     }
 
-    fn of_v2(response: &V2Answer) -> Self {
+    fn of_v2(response: &V2Response) -> Self {
         let v2_error = response.outcome.as_ref().err().map(|rejection| rejection.reason);
         Self { revision: i64::try_from(response.index).ok(), v2_error, ..Self::default() }
     }

@@ -8,7 +8,7 @@ use quorate_common::logging::format_timestamp;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Action, V2Change, V2Delete, V2Event, V2Node, V2Put};
 use quorate_core::api::{
-    Code, Failure, Refusal, Response as Applied, V2Answer, V2Reason, V2Refusal,
+    Code, Failure, RequestError, Response as Applied, V2Error, V2Reason, V2Response,
 };
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse, V2Get, V2Wait};
 use quorate_core::store::v2_path;
@@ -177,7 +177,7 @@ fn parse(
 }
 
 /// Builds the HTTP response for a result.
-fn to_response(member: &Member, result: &V2Answer, omit_nodes: bool) -> Response<Body> {
+fn to_response(member: &Member, result: &V2Response, omit_nodes: bool) -> Response<Body> {
     let event = match &result.outcome {
         Ok(Some(event)) => event,
         Ok(None) => unreachable!("only a wait can return no event"),
@@ -213,7 +213,7 @@ pub fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
 }
 
 /// Builds the response to a request that the v2 store rejected.
-pub fn rejected(rejection: &V2Refusal, index: u64) -> Response<Body> {
+pub fn rejected(rejection: &V2Error, index: u64) -> Response<Body> {
     let status = match rejection.reason {
         V2Reason::KeyNotFound => StatusCode::NOT_FOUND,
         V2Reason::NotFile | V2Reason::DirectoryNotEmpty => StatusCode::FORBIDDEN,
@@ -229,7 +229,7 @@ pub fn rejected(rejection: &V2Refusal, index: u64) -> Response<Body> {
 /// Builds the response to a request that could not be executed.
 pub fn failure(error: &Failure, index: u64) -> Response<Body> {
     let (code, text) = error.status();
-    if *error == Failure::Refused(Refusal::TooLarge) {
+    if *error == Failure::Refused(RequestError::TooLarge) {
         return error_response(StatusCode::PAYLOAD_TOO_LARGE, FIELD, text, index);
     }
     match code {
@@ -308,7 +308,7 @@ const fn name(action: V2Action) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use quorate_reached::fuzz::Fuzz;
+    use quorate_fuzz::fuzz::Fuzz;
 
     use super::*;
     use crate::http::v2::parse_basic_auth;

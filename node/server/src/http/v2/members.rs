@@ -4,7 +4,7 @@ use http::{Method, Response, StatusCode};
 use quorate_common::http::response::{JSON, TEXT, with_type};
 use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::api::wire::member_change::Change;
-use quorate_core::api::{Failure, Refusal, Response as Applied};
+use quorate_core::api::{Failure, RequestError, Response as Applied};
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -139,15 +139,17 @@ fn urls(request: &V2Request) -> Result<Vec<String>, HttpError> {
 
 fn http_error(error: &Failure) -> HttpError {
     let status = match error {
-        Failure::Refused(Refusal::PeerUrlsExist | Refusal::MemberExists) => StatusCode::CONFLICT,
-        Failure::Refused(Refusal::MemberNotFound) => StatusCode::NOT_FOUND,
+        Failure::Refused(RequestError::PeerUrlsExist | RequestError::MemberExists) => {
+            StatusCode::CONFLICT
+        }
+        Failure::Refused(RequestError::MemberNotFound) => StatusCode::NOT_FOUND,
         Failure::Refused(
-            Refusal::PermissionDenied
-            | Refusal::InvalidToken
-            | Refusal::OldToken
-            | Refusal::UserEmpty
-            | Refusal::UserNotFound
-            | Refusal::AuthFailed,
+            RequestError::PermissionDenied
+            | RequestError::InvalidToken
+            | RequestError::OldToken
+            | RequestError::UserEmpty
+            | RequestError::UserNotFound
+            | RequestError::AuthFailed,
         ) => StatusCode::UNAUTHORIZED,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };

@@ -12,7 +12,7 @@ use http::{Response, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use quorate_common::http::response::json as page;
-use quorate_core::api::{Failure, V2Answer};
+use quorate_core::api::{Failure, V2Response};
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse, V2Wait};
 use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, timeout_at};
@@ -32,7 +32,7 @@ struct Waiter {
     /// Signaled whenever a key may have changed. `true` means that no further changes will come.
     changes: Receiver<bool>,
     /// The result of the last check, if it has not been sent yet.
-    pending: Option<V2Answer>,
+    pending: Option<V2Response>,
     deadline: Instant,
     /// Whether to continue after the first event.
     is_stream: bool,
@@ -69,7 +69,7 @@ pub async fn serve(session: Session, wait: V2Wait, is_stream: bool) -> Response<
 
 impl Waiter {
     /// Checks for the next event. Permissions are verified each time.
-    async fn check(&mut self) -> Result<V2Answer, Failure> {
+    async fn check(&mut self) -> Result<V2Response, Failure> {
         match self.session.call(RouterRequest::V2Wait(self.wait.clone())).await? {
             RouterResponse::V2(result) => {
                 self.wait.since = result.next_watch_index(self.wait.since);

@@ -58,7 +58,7 @@ pub struct PendingRequest<'a> {
 impl Waiters {
     /// Creates an empty table. `boot` identifies this start of the member.
     pub fn new(member: NodeId, boot: u64, replies: ReplyQueue) -> Self {
-        let table = Mutex::new(Table::new(member, boot, WaitLimits::REAL));
+        let table = Mutex::new(Table::new(member, boot, WaitLimits::DEFAULT));
         Self {
             table,
             process: (member, boot),

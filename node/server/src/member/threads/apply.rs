@@ -255,7 +255,7 @@ impl ApplyThread {
 
     fn run_timers(&mut self) {
         if self.compactor.due().is_some_and(|due| due <= Instant::now()) {
-            let due = self.sweep();
+            let due = self.remove_compacted();
             self.compactor.schedule(due);
         }
         if self.evict_due.is_some_and(|due| due <= Instant::now()) {
@@ -409,7 +409,7 @@ impl ApplyThread {
     }
 
     /// Runs one removal step, and returns when the next is due.
-    fn sweep(&mut self) -> Option<Instant> {
+    fn remove_compacted(&mut self) -> Option<Instant> {
         let step = self.compactor.step(&self.member, &mut self.image);
         if let Step::Swept { removed, left } = step {
             // Persist the finished removal even without rows or waiters: a later defragmentation

@@ -91,7 +91,7 @@ impl Compactor {
             return Step::Hashed;
         }
         let begin = Instant::now();
-        let (swept, spill) = store.sweep_retaining(SWEEP_BUDGET, usable);
+        let (swept, spill) = store.remove_or_retain_compacted(SWEEP_BUDGET, usable);
         let (removed, is_retaining) = (store.removed(), store.retained_bytes() > 0);
         member.space.refresh(&store);
         drop(store);

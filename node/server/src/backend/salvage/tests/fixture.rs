@@ -221,7 +221,7 @@ impl Fixture {
 
     /// Persists the store, and discards the log. Pending entries never reach the WAL.
     pub fn checkpoint(&mut self, target: CheckpointTarget) {
-        self.image.push(self.store.sweep(30).rows);
+        self.image.push(self.store.remove_compacted(30).rows);
         let rows = self.image.take(&self.store).remove(0).rows;
         let storage = self.storage.as_ref().unwrap();
         match target {

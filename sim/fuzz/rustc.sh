@@ -16,7 +16,7 @@ counted=(
 )
 case " $* " in
   *' --crate-name build_script_'* | *' --crate-type proc-macro '*) exec "$@" ;;
-  *' --crate-name quorate_reached '*) exec "$@" --cfg reached ;;
+  *' --crate-name quorate_fuzz '*) exec "$@" --cfg reached ;;
   *' --crate-name '*) exec "$@" --cfg reached "${counted[@]}" ;;
   *) exec "$@" ;;
 esac

@@ -28,7 +28,7 @@ if [ -n "$input" ] && [ -z "$target" ]; then
   exit 2
 fi
 
-export RUSTC_WORKSPACE_WRAPPER=$PWD/sim/reached/rustc.sh CARGO_TARGET_DIR=$PWD/target/reached
+export RUSTC_WORKSPACE_WRAPPER=$PWD/sim/fuzz/rustc.sh CARGO_TARGET_DIR=$PWD/target/reached
 export FUZZ_SECONDS=$time FUZZ_TARGET=$target FUZZ_INPUT=$input
 # The server's targets are unit tests of its libraries, all others in the crates' test programs. These are always
 # built: then cargo selects the same features each time, and nothing is built twice.

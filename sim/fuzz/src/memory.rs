@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! #[global_allocator]
-//! static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
+//! static ALLOCATOR: quorate_fuzz::Memory = quorate_fuzz::Memory::SYSTEM;
 //! ```
 //! Memory that one thread allocates and another frees skews the counts of both.
 

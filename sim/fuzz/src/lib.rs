@@ -1,7 +1,7 @@
 //! Code coverage counters and a coverage-guided fuzzer.
 //!
 //! ```text
-//!   sim/reached/rustc.sh   instruments each branch with a one-byte counter
+//!   sim/fuzz/rustc.sh   instruments each branch with a one-byte counter
 //!   Reached                the counters that a run has hit
 //!   fuzz::Fuzz             keeps and mutates inputs that hit new counters
 //! ```
