@@ -23,8 +23,8 @@
 //! - State machine: [`store`] (keyspace, leases and users), [`tokens`] (auth tokens), [`watch`].
 //! - Requests: [`router`], [`lock`] (locks and elections), [`limits`] (admission control).
 //! - Others: [`maintenance`] (background tasks), [`snapshotter`] (snapshot transfer), [`link`]
-//!   (peer connections), [`proxy`], [`migration`] (taking over from a running etcd), `archive`
-//!   (continuous backup), `diagnosis` (what is wrong with a cluster).
+//!   (peer connections), [`proxy`], [`migration`] (taking over from a running etcd), [`archive`]
+//!   (continuous backup), [`diagnosis`] (what is wrong with a cluster).
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -33,11 +33,10 @@
 extern crate alloc;
 
 pub mod api;
-#[doc(hidden)] // Public for the server, the CLI and the simulator.
+#[expect(missing_docs, reason = "its enums have many variants that need no explanation")]
 pub mod archive;
-#[doc(hidden)] // Public for the server, the CLI and the simulator.
+#[expect(missing_docs, reason = "its enums have many variants that need no explanation")]
 pub mod diagnosis;
-#[doc(hidden)] // Public for the fuzz tests, which forge checksums.
 pub mod digest;
 pub mod discovery;
 pub mod entry;

@@ -64,7 +64,6 @@ pub use config::Config;
 pub(crate) use config::request_timeout;
 use disks::DiskMonitor;
 pub use disks::{DiskOutput, DiskReport, Hang, RESUME_BYTES, SpaceState};
-#[doc(hidden)]
 pub use divergence::Contradiction;
 pub(crate) use inbox::load;
 pub use inbox::{Dropped, INBOX_BYTES, Inbox};
@@ -173,9 +172,9 @@ impl Member {
                 self.leases.on_applied(facts);
             }
             Input::Stored(index) => self.raft.checkpointed(index),
-            Input::ChunkRead { id: outgoing, chunk } => self.raft.chunk_read(outgoing, chunk),
-            Input::ChunkWritten { id: incoming, outcome: kept } => {
-                self.raft.chunk_written(incoming, kept)
+            Input::ChunkRead { id, chunk } => self.raft.chunk_read(id, chunk),
+            Input::ChunkWritten { id, outcome } => {
+                self.raft.chunk_written(id, outcome);
             }
             Input::Installed(snapshot) => self.raft.snapshot_installed(snapshot),
             Input::Unreachable(member) => self.raft.report_unreachable(member),
@@ -318,7 +317,7 @@ impl Member {
         self.raft.report_alive(envelope.from);
         match envelope.message {
             Message::Custom(Custom::Forward { command }) => {
-                self.on_forward(envelope.from, envelope.term, command)
+                self.on_forward(envelope.from, envelope.term, command);
             }
             Message::Custom(Custom::Returned { term, command }) => self.on_returned(term, command),
             Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, index }

@@ -72,7 +72,7 @@ static BEFORE_MAIN: extern "C" fn() = {
 };
 
 /// Enables or disables huge pages for future allocations, including those of child processes.
-pub fn allow_huge_pages(allowed: bool) {
+pub(crate) fn allow_huge_pages(allowed: bool) {
     let is_banned = DISABLED_BY_PARENT.load(Ordering::Relaxed);
     let allowed = allowed && !is_banned;
     if HUGE_PAGES.swap(allowed, Ordering::Relaxed) != allowed && !is_banned {
@@ -82,12 +82,12 @@ pub fn allow_huge_pages(allowed: bool) {
 }
 
 /// Enables huge pages only if the store is large.
-pub fn choose_pages(store_bytes: u64) {
+pub(crate) fn choose_pages(store_bytes: u64) {
     allow_huge_pages(store_bytes >= LARGE_STORE_BYTES);
 }
 
 /// Starts the thread that returns freed memory to the kernel. It runs until the process exits.
-pub fn return_freed_memory() -> Result<(), String> {
+pub(crate) fn return_freed_memory() -> Result<(), String> {
     set_option(mi_option_page_max_reclaim, MAX_RECLAIMED_PAGES);
     let thread = thread::Builder::new().name("allocator".to_owned()).spawn(run);
     thread.map(drop).map_err(|error| format!("cannot start the allocator thread: {error}"))

@@ -14,7 +14,7 @@ use quorate_server::{Error, ErrorKind, Server};
 use crate::allocator;
 
 /// Runs the server with this command line.
-pub fn run(args: &[OsString]) -> ExitCode {
+pub(crate) fn run(args: &[OsString]) -> ExitCode {
     let variables: Vec<_> = std::env::vars_os().collect();
     match read(args, &variables) {
         Ok(Task::Print(text)) => {

@@ -11,19 +11,19 @@ macro_rules! say {
 }
 
 mod cli {
-    pub mod bugs;
-    pub mod counters;
-    pub mod coverage;
-    pub mod exhaust;
-    pub mod experiment;
-    pub mod explore;
-    pub mod plan_sweep;
-    pub mod run;
-    pub mod shrink;
-    pub mod source;
-    pub mod speed;
-    pub mod startup;
-    pub mod sweep;
+    pub(crate) mod bugs;
+    pub(crate) mod counters;
+    pub(crate) mod coverage;
+    pub(crate) mod exhaust;
+    pub(crate) mod experiment;
+    pub(crate) mod explore;
+    pub(crate) mod plan_sweep;
+    pub(crate) mod run;
+    pub(crate) mod shrink;
+    pub(crate) mod source;
+    pub(crate) mod speed;
+    pub(crate) mod startup;
+    pub(crate) mod sweep;
 }
 #[path = "../bugs/src/text_file.rs"]
 mod text_file;

@@ -29,7 +29,7 @@ pub(crate) struct Checker {
 }
 
 impl Checker {
-    pub fn new(bootstrap: Membership) -> Self {
+    pub(crate) fn new(bootstrap: Membership) -> Self {
         let (entries, proposals, leaders, reads, confirmed_reads) = Default::default();
         let (committed, memberships) =
             (vec![Default::default()], vec![(LogId::default(), bootstrap)]);
@@ -57,16 +57,16 @@ impl Checker {
     }
 
     /// Returns the latest committed membership.
-    pub fn membership(&self) -> &Membership {
+    pub(crate) fn membership(&self) -> &Membership {
         self.membership_at(self.commit_index())
     }
 
-    pub fn record_proposal(&mut self, id: LogId, command: Vec<u8>) {
+    pub(crate) fn record_proposal(&mut self, id: LogId, command: Vec<u8>) {
         let previous = self.proposals.insert(id, Payload::Command(command.into()));
         assert!(previous.is_none(), "two proposals got the ID {id}");
     }
 
-    pub fn check_leader(&mut self, node: &Node) {
+    pub(crate) fn check_leader(&mut self, node: &Node) {
         if !node.is_leader() {
             return;
         }
@@ -85,7 +85,7 @@ impl Checker {
 
     /// If entries with the same ID have the same content and predecessor, then by induction the
     /// logs match.
-    pub fn check_write(&mut self, node: &Node, write: &Write) {
+    pub(crate) fn check_write(&mut self, node: &Node, write: &Write) {
         for Entry { id, payload } in &write.entries {
             let proposed = self.proposals.get(id).is_none_or(|proposed| proposed == payload);
             assert!(proposed, "entry {id} is not the proposed command");
@@ -95,7 +95,7 @@ impl Checker {
         }
     }
 
-    pub fn check_message(&self, envelope: &Envelope, disk: &MemoryStorage) {
+    pub(crate) fn check_message(&self, envelope: &Envelope, disk: &MemoryStorage) {
         let (Envelope { to, term, message, .. }, stored) = (envelope, disk.hard_state());
         let is_stored = match message {
             Message::RequestVoteResponse { vote_granted: true } => stored.vote == Some(*to),
@@ -109,7 +109,7 @@ impl Checker {
         assert!(is_durable, "Durability: {envelope:?} was sent before its write");
     }
 
-    pub fn check_commit(&mut self, node: &Node, disks: &Disks) {
+    pub(crate) fn check_commit(&mut self, node: &Node, disks: &Disks) {
         let (id, term, log) = (node.id(), node.current_term(), node.log());
         let at =
             |index| LogId { index, term: log.term(index).expect("a committed entry is missing") };
@@ -153,7 +153,7 @@ impl Checker {
     }
 
     /// A node uses the latest membership in its log, and does not lead after its removal (§6).
-    pub fn check_membership(&self, node: &Node) {
+    pub(crate) fn check_membership(&self, node: &Node) {
         let (id, commit) = (node.id(), node.log().commit_index());
         let mut uncommitted = node.log().ids().rev().take_while(|entry| entry.index > commit);
         let pending = uncommitted.find_map(|entry| self.membership_in(entry));
@@ -163,35 +163,35 @@ impl Checker {
         assert!(may_lead || !node.is_leader(), "node {id} leads after its removal was committed");
     }
 
-    pub fn check_applied(&self, previous: LogId, Entry { id, payload }: &Entry) {
+    pub(crate) fn check_applied(&self, previous: LogId, Entry { id, payload }: &Entry) {
         let is_next = id.index == previous.index.next() && self.is_committed(*id);
         let is_right = is_next && self.entries[id].1 == *payload;
         assert!(is_right, "State Machine Safety: {id} is not the committed entry after {previous}");
     }
 
-    pub fn check_snapshot(&self, Snapshot { last, membership, .. }: &Snapshot) {
+    pub(crate) fn check_snapshot(&self, Snapshot { last, membership, .. }: &Snapshot) {
         assert!(self.is_committed(*last), "State Machine Safety: snapshot {last} is not committed");
         assert_eq!(membership, self.membership_at(last.index), "the membership of snapshot {last}");
     }
 
-    pub fn start_read(&mut self) -> ReadId {
+    pub(crate) fn start_read(&mut self) -> ReadId {
         self.reads.push(self.commit_index());
         ReadId { session: 0, sequence: self.reads.len() as u64 - 1 }
     }
 
-    pub fn check_read(&mut self, read: ReadId, index: Index) {
+    pub(crate) fn check_read(&mut self, read: ReadId, index: Index) {
         let (first, last) = (self.reads[read.sequence as usize], self.commit_index());
         let is_current = (first..=last).contains(&index);
         assert!(is_current, "Linearizability: read index {index} is not within {first}..={last}");
         self.confirmed_reads.insert(read.sequence);
     }
 
-    pub fn is_confirmed(&self, read: ReadId) -> bool {
+    pub(crate) fn is_confirmed(&self, read: ReadId) -> bool {
         self.confirmed_reads.contains(&read.sequence)
     }
 
     /// Adds this run's history to `report`.
-    pub fn count(&self, report: &mut Report) {
+    pub(crate) fn count(&self, report: &mut Report) {
         report.commands +=
             self.proposals.keys().filter(|id| self.is_committed(**id)).count() as u64;
         report.reads += self.confirmed_reads.len() as u64;

@@ -22,12 +22,12 @@ pub(crate) struct Cluster<'a, S: Testable> {
 }
 
 impl<'a, S: Testable> Cluster<'a, S> {
-    pub fn new(world: World, model: &'a Model<'a, S>, command: &'a Generator<'a>) -> Self {
+    pub(crate) fn new(world: World, model: &'a Model<'a, S>, command: &'a Generator<'a>) -> Self {
         narrate!(world, "bootstrap {:?} with {:?}", world.checker.membership(), world.config);
         Self { world, servers: BTreeMap::new(), model, command }
     }
 
-    pub fn run_with_faults(&mut self) {
+    pub(crate) fn run_with_faults(&mut self) {
         let fault_interval = [8, 20, 50][self.world.up_to(2)];
         for _ in 0..TICKS_WITH_FAULTS {
             for id in NODES {
@@ -44,18 +44,18 @@ impl<'a, S: Testable> Cluster<'a, S> {
     }
 
     /// Starts a node unless it is running.
-    pub fn start(&mut self, id: NodeId) {
+    pub(crate) fn start(&mut self, id: NodeId) {
         self.servers.entry(id).or_insert_with(|| Server::start(id, self.model, &mut self.world));
     }
 
     /// Returns the leader with the highest term.
-    pub fn leader(&self) -> Option<NodeId> {
+    pub(crate) fn leader(&self) -> Option<NodeId> {
         let nodes = self.servers.values().map(|server| server.raft.node());
         let leader = nodes.filter(|node| node.is_leader()).max_by_key(|node| node.current_term());
         leader.map(|node| node.id())
     }
 
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         let world = &mut self.world;
         world.now += 1;
         for _ in 0..world.wire.queue.len() {
@@ -76,7 +76,7 @@ impl<'a, S: Testable> Cluster<'a, S> {
         self.servers.values_mut().for_each(|server| server.tick(world));
     }
 
-    pub fn propose(&mut self, id: NodeId) -> Option<LogId> {
+    pub(crate) fn propose(&mut self, id: NodeId) -> Option<LogId> {
         let raft = &mut self.servers.get_mut(&id)?.raft;
         let command = call_user("the command generator", || (self.command)(&mut self.world.random));
         let entry = raft.propose(command.clone().into()).ok()?;

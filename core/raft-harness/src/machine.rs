@@ -33,11 +33,11 @@ pub(crate) struct Checked<'a, S: Testable> {
 }
 
 impl<'a, S: Testable> Model<'a, S> {
-    pub fn new(new: &'a dyn Fn() -> S) -> Self {
+    pub(crate) fn new(new: &'a dyn Fn() -> S) -> Self {
         Self { new, history: RefCell::default() }
     }
 
-    pub fn replica(&'a self) -> Checked<'a, S> {
+    pub(crate) fn replica(&'a self) -> Checked<'a, S> {
         call_user("the constructor", || {
             let (machine, reference) = ((self.new)(), (self.new)());
             expect_equal(&reference, &machine, "the initial state is not deterministic");
@@ -54,7 +54,7 @@ impl<'a, S: Testable> Model<'a, S> {
 
 impl<S: Testable> Checked<'_, S> {
     /// Compares two replicas that have applied the whole log.
-    pub fn expect_same(&self, other: &Self) {
+    pub(crate) fn expect_same(&self, other: &Self) {
         assert_eq!(self.commands, other.commands, "two nodes applied different commands");
         let problem = format_args!("{NONDETERMINISTIC}: the final states differ");
         call_user("eq", || expect_equal(&self.machine, &other.machine, problem));

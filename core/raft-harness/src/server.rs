@@ -29,8 +29,8 @@ enum Job {
 }
 
 impl<'a, S: Testable> Server<'a, S> {
-    pub fn start(id: NodeId, model: &'a Model<'a, S>, world: &mut World) -> Self {
-        let (mut config, seed) = (world.config.clone(), world.random.below(u64::MAX));
+    pub(crate) fn start(id: NodeId, model: &'a Model<'a, S>, world: &mut World) -> Self {
+        let (mut config, seed) = (world.config, world.random.below(u64::MAX));
         (config.id, config.seed, config.incarnation) = (id, seed, seed);
         let disk = &world.disks[&id];
         let raft = Raft::new(config, disk.initial_state())
@@ -50,7 +50,7 @@ impl<'a, S: Testable> Server<'a, S> {
     }
 
     /// Loses power. Some of the unconfirmed writes reach the disk, the last perhaps only in part.
-    pub fn crash(mut self, world: &mut World) {
+    pub(crate) fn crash(mut self, world: &mut World) {
         let kept = world.up_to(self.unsynced.len());
         self.unsynced.drain(..kept).for_each(|write| world.disk(self.id).persist(&write));
         narrate!(world, "node {} crashes and loses {} writes", self.id, self.unsynced.len());
@@ -66,7 +66,7 @@ impl<'a, S: Testable> Server<'a, S> {
     }
 
     /// Runs each part that is not stalled, for one tick.
-    pub fn tick(&mut self, world: &mut World) {
+    pub(crate) fn tick(&mut self, world: &mut World) {
         for part in PARTS {
             if !world.stalls.has(self.id.0 as usize - 1, part) {
                 self.run(part, world);
@@ -135,7 +135,7 @@ impl<'a, S: Testable> Server<'a, S> {
         }
     }
 
-    pub fn flush(&mut self, world: &mut World) {
+    pub(crate) fn flush(&mut self, world: &mut World) {
         world.checker.check_leader(self.raft.node()); // It may step down during the flush.
         for output in self.raft.flush() {
             match output {

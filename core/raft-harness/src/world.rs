@@ -29,7 +29,7 @@ pub(crate) struct World {
 
 impl World {
     /// Draws the settings. Small limits make snapshots and flow control frequent.
-    pub fn new(seed: u64, report: Report) -> Self {
+    pub(crate) fn new(seed: u64, report: Report) -> Self {
         let mut random = Random::new(seed);
         let mut pick = |values: &[u64]| values[random.below(values.len() as u64) as usize];
         let mut config = Config::new(NODES[0], seed);
@@ -68,29 +68,29 @@ impl World {
         }
     }
 
-    pub fn disk(&mut self, id: NodeId) -> &mut MemoryStorage {
+    pub(crate) fn disk(&mut self, id: NodeId) -> &mut MemoryStorage {
         self.disks.get_mut(&id).expect("every node has a disk")
     }
 
-    pub fn one_in(&mut self, count: u64) -> bool {
+    pub(crate) fn one_in(&mut self, count: u64) -> bool {
         one_in(&mut self.random, count)
     }
 
     /// Like [`Self::one_in`], but false once the faults have ended.
-    pub fn fails_one_in(&mut self, count: u64) -> bool {
+    pub(crate) fn fails_one_in(&mut self, count: u64) -> bool {
         self.has_faults && self.one_in(count)
     }
 
     /// Returns a number in `0..=maximum`.
-    pub fn up_to(&mut self, maximum: usize) -> usize {
+    pub(crate) fn up_to(&mut self, maximum: usize) -> usize {
         self.random.below(maximum as u64 + 1) as usize
     }
 
-    pub fn any_node(&mut self) -> NodeId {
+    pub(crate) fn any_node(&mut self) -> NodeId {
         NODES[self.up_to(NODES.len() - 1)]
     }
 
-    pub fn some_nodes(&mut self, percent: u64) -> Vec<NodeId> {
+    pub(crate) fn some_nodes(&mut self, percent: u64) -> Vec<NodeId> {
         NODES.into_iter().filter(|_| self.random.below(100) < percent).collect()
     }
 }

@@ -195,13 +195,13 @@ impl<E: LogEntry, M> Node<E, M> {
 }
 
 impl Role {
-    pub fn leader(&self) -> Option<&Leader> {
+    pub(crate) fn leader(&self) -> Option<&Leader> {
         if let Self::Leader(leader) = self { Some(leader) } else { None }
     }
 
     /// Returns the progress of follower `id`, if this is a leader that replicates to it.
     #[inline]
-    pub fn progress_mut(&mut self, id: NodeId) -> Option<&mut Progress> {
+    pub(crate) fn progress_mut(&mut self, id: NodeId) -> Option<&mut Progress> {
         if let Self::Leader(leader) = self { leader.followers.get_mut(&id) } else { None }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct Outbox<E, M> {
 }
 
 impl<E, M> Outbox<E, M> {
-    pub fn new(from: NodeId) -> Self {
+    pub(crate) fn new(from: NodeId) -> Self {
         Self {
             from,
             queued: Vec::new(),
@@ -55,16 +55,22 @@ impl<E, M> Outbox<E, M> {
         }
     }
 
-    pub fn send(&mut self, to: NodeId, term: Term, message: Message<E, M>, wait_for: WaitFor) {
+    pub(crate) fn send(
+        &mut self,
+        to: NodeId,
+        term: Term,
+        message: Message<E, M>,
+        wait_for: WaitFor,
+    ) {
         self.queued.push((wait_for, Envelope { from: self.from, to, term, message }));
     }
 
-    pub fn schedule(&mut self, task: SnapshotTask) {
+    pub(crate) fn schedule(&mut self, task: SnapshotTask) {
         self.tasks.push(task);
     }
 
     /// Registers a new write and returns its number.
-    pub fn begin_write(&mut self, changes_hard_state: bool) -> u64 {
+    pub(crate) fn begin_write(&mut self, changes_hard_state: bool) -> u64 {
         self.requested += 1;
         if changes_hard_state {
             self.term_write = self.requested;
@@ -72,12 +78,12 @@ impl<E, M> Outbox<E, M> {
         self.requested
     }
 
-    pub fn has_requested(&self, number: u64) -> bool {
+    pub(crate) fn has_requested(&self, number: u64) -> bool {
         number <= self.requested
     }
 
     /// Releases the messages that waited for write `number` or an earlier one.
-    pub fn persisted(&mut self, number: u64) {
+    pub(crate) fn persisted(&mut self, number: u64) {
         self.durable = self.durable.max(number);
         while let Some(first) = self.held.first_entry()
             && *first.key() <= self.durable
@@ -87,7 +93,7 @@ impl<E, M> Outbox<E, M> {
     }
 
     /// Emits everything that need not wait. The write of this flush must already be registered.
-    pub fn flush(&mut self, emit: &mut impl FnMut(Output<E, M>)) {
+    pub(crate) fn flush(&mut self, emit: &mut impl FnMut(Output<E, M>)) {
         self.ready.drain(..).for_each(|envelope| emit(Output::Send(envelope)));
         for (wait_for, envelope) in self.queued.drain(..) {
             let write = match wait_for {
@@ -105,11 +111,11 @@ impl<E, M> Outbox<E, M> {
     }
 
     /// Whether the term and vote of the last flush are durable.
-    pub fn is_hard_state_durable(&self) -> bool {
+    pub(crate) fn is_hard_state_durable(&self) -> bool {
         self.term_write <= self.durable
     }
 
-    pub fn held_messages(&self) -> usize {
+    pub(crate) fn held_messages(&self) -> usize {
         self.held.values().map(Vec::len).sum()
     }
 }

@@ -51,7 +51,6 @@ pub mod v3electionpb {
 }
 
 /// What members observe, for the diagnosis.
-#[doc(hidden)]
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod diagnosispb {
     include!(concat!(env!("OUT_DIR"), "/diagnosispb.rs"));

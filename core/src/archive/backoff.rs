@@ -11,7 +11,7 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    pub fn fail(&mut self, max: Duration, now: Now) {
+    pub(crate) fn fail(&mut self, max: Duration, now: Now) {
         self.delay = (self.delay * 2).clamp(max / 64, max);
         self.until = now.monotonic + self.delay;
     }

@@ -27,12 +27,12 @@ pub(super) enum CheckFailure {
 }
 
 impl BaseCheck {
-    pub fn select(&mut self, successor: &Generation) {
+    pub(crate) fn select(&mut self, successor: &Generation) {
         (self.successor, self.parts) = (Some(successor.id()), successor.base().to_vec());
     }
 
     /// Starts the check, unless the successor has passed it recently. Returns whether it has.
-    pub fn has_passed_or_start(&mut self, now: Duration) -> bool {
+    pub(crate) fn has_passed_or_start(&mut self, now: Duration) -> bool {
         let has_passed =
             self.passed.is_some_and(|(id, until)| Some(id) == self.successor && now < until);
         self.is_running = !has_passed && !self.parts.is_empty();
@@ -40,12 +40,12 @@ impl BaseCheck {
     }
 
     /// Returns the part to read next, while the check runs.
-    pub fn next_part(&self) -> Option<&Object> {
+    pub(crate) fn next_part(&self) -> Option<&Object> {
         self.parts.last().filter(|_| self.is_running)
     }
 
     /// Records whether that part is intact, or `None` if the read has failed.
-    pub fn on_read(
+    pub(crate) fn on_read(
         &mut self,
         is_intact: Option<bool>,
         trusted_until: Duration,

@@ -78,7 +78,6 @@ impl Object {
 
 impl Generation {
     /// Builds a generation from the listing of its directory.
-    #[doc(hidden)]
     #[must_use]
     pub fn of(id: GenerationId, listing: Vec<Listed>) -> Self {
         let found = Catalog::new(listing).generations.into_iter().find(|it| it.id == id);
@@ -276,7 +275,6 @@ impl Catalog {
     }
 
     /// As [`Catalog::gaps`], but includes missing entries that leave every revision restorable.
-    #[doc(hidden)]
     #[must_use]
     pub fn entry_gaps(&self) -> Vec<(Mark, Mark)> {
         let mut ranges: Vec<_> = self.generations.iter().filter_map(Generation::range).collect();

@@ -82,7 +82,7 @@ pub(super) fn chains<'a, S: Source>(
 }
 
 impl<'a> Chain<'a> {
-    pub fn of(generation: &'a Generation) -> Self {
+    pub(crate) fn of(generation: &'a Generation) -> Self {
         let mut chain = Self {
             generations: Vec::new(),
             parent: None,
@@ -113,21 +113,21 @@ impl<'a> Chain<'a> {
         }
     }
 
-    pub fn start(&self) -> Index {
+    pub(crate) fn start(&self) -> Index {
         self.generations[0].start()
     }
 
-    pub fn first(&self) -> Mark {
+    pub(crate) fn first(&self) -> Mark {
         *self.named.first_key_value().expect("a chain has an object").1
     }
 
-    pub fn last(&self) -> Mark {
+    pub(crate) fn last(&self) -> Mark {
         *self.named.last_key_value().expect("a chain has an object").1
     }
 
     /// Whether the member of `generation` had written its part of this chain before `mark`. The
     /// destination's clock can refute that, because the member's may have been set back.
-    pub fn was_written_before(&self, generation: &Generation, mark: Mark) -> bool {
+    pub(crate) fn was_written_before(&self, generation: &Generation, mark: Mark) -> bool {
         let Some(identity) = generation.identity() else { return true };
         let Some(&(applied, stored)) = self.written.get(&identity.member) else { return false };
         // The upload of an abandoned base can arrive after the next generation's.
@@ -136,7 +136,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns a segment that has the entry at `index`, and is not known to be unusable.
-    pub fn segment_with<S: Source>(
+    pub(crate) fn segment_with<S: Source>(
         &mut self,
         index: Index,
         objects: &Objects<'_, S>,
@@ -162,7 +162,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Whether `mark` is one of its states. Returns `None` if no readable object shows that.
-    pub fn contains<S: Source>(
+    pub(crate) fn contains<S: Source>(
         &mut self,
         mark: Mark,
         objects: &mut Objects<'_, S>,

@@ -40,7 +40,7 @@ pub(super) struct Dates {
 
 impl Dates {
     /// `offers` are in ascending order, and `best` is the most advanced one of its history.
-    pub fn new<'a, S: Source>(
+    pub(crate) fn new<'a, S: Source>(
         history: &mut History<'a, S>,
         offers: &[Offer<'a>],
         best: State<'a>,
@@ -82,7 +82,7 @@ impl Dates {
     }
 
     /// Returns the last index to apply, if the store's voters leave out an entry.
-    pub fn limit(&self, store: &Store) -> Option<Index> {
+    pub(crate) fn limit(&self, store: &Store) -> Option<Index> {
         let voters = store.configuration();
         let objects = |member, index| {
             self.objections.iter().any(|it| it.member == member && it.entries.contains(&index))
@@ -93,11 +93,11 @@ impl Dates {
     }
 
     /// Returns the states that the objecting members had at the requested time.
-    pub fn marks(&self) -> impl Iterator<Item = Mark> {
+    pub(crate) fn marks(&self) -> impl Iterator<Item = Mark> {
         self.objections.iter().map(|it| it.mark)
     }
 
-    pub fn disagreement(&self, restored: &Store) -> Option<Disagreement> {
+    pub(crate) fn disagreement(&self, restored: &Store) -> Option<Disagreement> {
         // A minority that restarted later was just down. A majority cannot have been.
         let all = self.objections.iter().chain(&self.late);
         let objects = |member| all.clone().any(|it| it.member == member);

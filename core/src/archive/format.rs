@@ -90,7 +90,6 @@ pub struct Upload {
 
 impl GenerationId {
     /// Returns the name of the directory with its objects.
-    #[doc(hidden)]
     #[must_use]
     pub fn directory(self) -> String {
         format!("v1/{self}")
@@ -141,7 +140,7 @@ impl Mark {
 }
 
 impl Name {
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (generation, rest) = text.strip_prefix("v1/")?.split_once('/')?;
         let (stem, extension) = rest.split_once('/')?.1.split_once('.')?;
         let words = stem.split('-').map(|word| u64::from_str_radix(word, 16).ok());
@@ -164,7 +163,7 @@ impl Name {
     }
 
     /// Verifies the object with this name, and returns its items.
-    pub fn decode(self, object: &Bytes) -> Result<Vec<Item>, Flaw> {
+    pub(crate) fn decode(self, object: &Bytes) -> Result<Vec<Item>, Flaw> {
         let mut body = object.slice_ref(unseal(&self.to_string(), object)?);
         let mut items = Vec::new();
         while body.len() >= ITEM_HEADER_BYTES {

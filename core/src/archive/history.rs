@@ -33,7 +33,7 @@ pub(super) struct State<'a> {
 }
 
 impl<'a> State<'a> {
-    pub fn last_of(generation: &'a Generation) -> Self {
+    pub(crate) fn last_of(generation: &'a Generation) -> Self {
         Self { generation, mark: generation.last() }
     }
 }
@@ -47,7 +47,7 @@ pub(super) struct History<'a, S> {
 }
 
 impl<'a, S: Source> History<'a, S> {
-    pub fn new(generations: &'a [Generation], mut objects: Objects<'a, S>) -> Read<Self, S> {
+    pub(crate) fn new(generations: &'a [Generation], mut objects: Objects<'a, S>) -> Read<Self, S> {
         let (chains, mut positions) = (chains(generations, &mut objects)?, BTreeMap::new());
         for (position, chain) in chains.iter().enumerate() {
             positions.extend(chain.generations.iter().map(|it| (it.id(), position)));
@@ -55,12 +55,12 @@ impl<'a, S: Source> History<'a, S> {
         Ok(Self { generations, objects, chains, positions })
     }
 
-    pub fn chain_of(&self, state: State<'_>) -> usize {
+    pub(crate) fn chain_of(&self, state: State<'_>) -> usize {
         self.positions[&state.generation.id()]
     }
 
     /// Returns the chains that lead to `goal`, from its own back to the last gap.
-    pub fn route(&self, goal: State<'_>) -> Vec<(usize, Index)> {
+    pub(crate) fn route(&self, goal: State<'_>) -> Vec<(usize, Index)> {
         let own = (self.chain_of(goal), goal.mark.id.index);
         let parent = |(chain, _): &(usize, _)| {
             Some((self.chains[*chain].parent?, self.chains[*chain].start()))
@@ -69,7 +69,7 @@ impl<'a, S: Source> History<'a, S> {
     }
 
     /// Whether `low` lies on the history that leads to `high`.
-    pub fn precedes(&mut self, low: State<'a>, high: State<'a>) -> Read<bool, S> {
+    pub(crate) fn precedes(&mut self, low: State<'a>, high: State<'a>) -> Read<bool, S> {
         if goes_backward(low.mark, high.mark) || low.generation.is_foreign_to(high.generation) {
             return Ok(false);
         }
@@ -135,7 +135,7 @@ impl<'a, S: Source> History<'a, S> {
     }
 
     /// Returns pairs of restorable generations that have different histories.
-    pub fn forks(&mut self) -> Read<Vec<(GenerationId, GenerationId)>, S> {
+    pub(crate) fn forks(&mut self) -> Read<Vec<(GenerationId, GenerationId)>, S> {
         let restorable = self.generations.iter().filter(|it| it.range().is_some());
         let mut ends = Vec::from_iter(restorable.map(State::last_of));
         ends.sort_by_key(|it| (it.mark.progress(), it.generation.start()));
@@ -165,7 +165,7 @@ impl<'a, S: Source> History<'a, S> {
 
     /// Replays as far toward `goal` as the usable objects allow, or up to the index that `limit`
     /// returns for the current state. Returns `None` without a usable base.
-    pub fn reach(
+    pub(crate) fn reach(
         &mut self,
         goal: State<'a>,
         limit: impl Fn(&Store) -> Option<Index>,
@@ -205,7 +205,7 @@ impl<'a, S: Source> History<'a, S> {
     }
 
     /// Returns a defect that ends a replay toward `goal` at `reached`.
-    pub fn obstacle(&self, goal: State<'a>, reached: Option<Mark>) -> Option<Defect> {
+    pub(crate) fn obstacle(&self, goal: State<'a>, reached: Option<Mark>) -> Option<Defect> {
         let chains = self.route(goal).into_iter().map(|(chain, _)| &self.chains[chain]);
         let mut spanning = chains.flat_map(|chain| &chain.generations).filter(|it| {
             reached.is_some_and(|at| (it.start()..it.last().id.index).contains(&at.id.index))

@@ -12,7 +12,6 @@ use crate::wal::Identity;
 
 /// The settings of an archiver.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Config {
     pub(super) identity: Identity,
     /// A hash of the member's name and the destination's URL.
@@ -36,10 +35,8 @@ pub struct Config {
     /// The minimum size of a generation's entries that justifies a new base.
     pub generation_bytes: u64,
     /// The maximum size of the segments that are saved in the data directory.
-    #[doc(hidden)]
     pub spool_bytes: u64,
     /// The size up to which a base is uploaded even during a crash loop.
-    #[doc(hidden)]
     pub small_base_bytes: u64,
 }
 
@@ -137,7 +134,6 @@ pub struct Failed;
 
 /// The archiver's metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Status {
     /// The age of the oldest write after the last restorable state, or zero. The state at startup
     /// is treated as a write.
@@ -151,29 +147,21 @@ pub struct Status {
     /// The number of generations that were started.
     pub generations: u64,
     /// The size of the segments that are saved in the data directory.
-    #[doc(hidden)]
     pub spooled_bytes: u64,
     /// The number of revisions between the end of a generation and the next complete base. Any
     /// missing entry counts as at least one.
-    #[doc(hidden)]
     pub skipped_revisions: u64,
     /// The number of generations that lost an object.
-    #[doc(hidden)]
     pub lost_generations: u64,
     /// The number of failed requests that inspect or remove generations.
-    #[doc(hidden)]
     pub retention_failures: u64,
     /// Whether the destination lacks a generation that the member had completed.
-    #[doc(hidden)]
     pub is_history_missing: bool,
     /// Whether a generation was found to have lost an object within the last hour.
-    #[doc(hidden)]
     pub has_recent_loss: bool,
     /// The part of `unarchived_age` that the steady upload of a first base does not explain.
-    #[doc(hidden)]
     pub unexplained_age: Duration,
     /// Whether the last few listings have failed.
-    #[doc(hidden)]
     pub cannot_list: bool,
 }
 

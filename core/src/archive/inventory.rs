@@ -14,7 +14,7 @@ pub(super) struct Inventory {
 }
 
 impl Inventory {
-    pub fn add(&mut self, upload: &Upload) {
+    pub(crate) fn add(&mut self, upload: &Upload) {
         self.objects += 1;
         self.bytes += upload.size() as u64;
         self.last_name = upload.name().max(core::mem::take(&mut self.last_name));
@@ -22,7 +22,7 @@ impl Inventory {
 
     /// Whether a listing that began later has all these bytes. It parses no name, because apply
     /// waits for the archiver.
-    pub fn is_in(&self, listing: &[Listed]) -> bool {
+    pub(crate) fn is_in(&self, listing: &[Listed]) -> bool {
         let is_ours = |it: &&Listed| it.name <= self.last_name && has_object_extension(&it.name);
         let sizes = listing.iter().filter(is_ours).map(|it| it.size);
         sizes.fold(0, u64::saturating_add) >= self.bytes

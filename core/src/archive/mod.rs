@@ -14,7 +14,6 @@ mod base_check;
 mod catalog;
 mod chain;
 mod clocks;
-#[doc(hidden)]
 pub mod coordinator;
 mod format;
 mod history;
@@ -42,10 +41,8 @@ pub use self::format::{
 pub use self::interface::{Config, Failed, Lane, Listed, Notice, Now, Output, Request, Status};
 pub use self::objects::Source;
 pub use self::outcome::{Defect, Flaw, RestoreError, Restored, Warning};
-#[doc(hidden)]
 pub use self::report::Report;
 pub use self::restorer::{Restorer, Target};
-#[doc(hidden)]
 pub use self::{
     outcome::Disagreement,
     read_retry::{ReadDecision, ReadRetry},

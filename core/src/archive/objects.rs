@@ -48,7 +48,7 @@ pub(super) struct Objects<'a, S> {
 
 impl<S: Source> Objects<'_, S> {
     /// Reads and verifies an object. Returns `None` if it is unusable.
-    pub fn read(&mut self, object: &Object) -> Read<Option<Vec<Item>>, S> {
+    pub(crate) fn read(&mut self, object: &Object) -> Read<Option<Vec<Item>>, S> {
         if self.is_rejected(object) {
             return Ok(None);
         }
@@ -61,16 +61,16 @@ impl<S: Source> Objects<'_, S> {
         Ok(items.map_err(|flaw| self.reject(object, flaw)).ok())
     }
 
-    pub fn reject(&mut self, object: &Object, flaw: Flaw) {
+    pub(crate) fn reject(&mut self, object: &Object, flaw: Flaw) {
         self.cache.defects.entry(object.id()).or_insert_with(|| object.defect(flaw));
     }
 
-    pub fn is_rejected(&self, object: &Object) -> bool {
+    pub(crate) fn is_rejected(&self, object: &Object) -> bool {
         self.cache.defects.contains_key(&object.id())
     }
 
     /// Returns the states in a segment, or none if it cannot be read.
-    pub fn marks(&mut self, segment: &Object) -> Read<&[Mark], S> {
+    pub(crate) fn marks(&mut self, segment: &Object) -> Read<&[Mark], S> {
         if !self.cache.marks.contains_key(&segment.id()) {
             let marks = self.read(segment)?.iter().flatten().map(|(mark, _)| *mark).collect();
             self.cache.marks.insert(segment.id(), marks);
@@ -79,7 +79,7 @@ impl<S: Source> Objects<'_, S> {
     }
 
     /// Returns the state at `index`, if `objects`, which are in order, show it.
-    pub fn mark_at(&mut self, objects: &[Object], index: Index) -> Read<Option<Mark>, S> {
+    pub(crate) fn mark_at(&mut self, objects: &[Object], index: Index) -> Read<Option<Mark>, S> {
         let position = objects.partition_point(|it| it.last_index() < index);
         let Some(object) = objects.get(position) else { return Ok(None) };
         if object.last_index() == index {
@@ -96,7 +96,7 @@ impl<S: Source> Objects<'_, S> {
     }
 
     /// Returns the first known defect of a generation.
-    pub fn defect(&self, generation: &Generation) -> Option<Defect> {
+    pub(crate) fn defect(&self, generation: &Generation) -> Option<Defect> {
         let found = self.rejected(generation).next();
         let found = found.filter(|(position, _)| {
             generation.defect().is_none() || *position < generation.usable().len()
@@ -105,7 +105,7 @@ impl<S: Source> Objects<'_, S> {
     }
 
     /// Returns the objects that a generation can replay on its own, as far as is known.
-    pub fn usable<'g>(&self, generation: &'g Generation) -> &'g [Object] {
+    pub(crate) fn usable<'g>(&self, generation: &'g Generation) -> &'g [Object] {
         let usable = generation.usable();
         match self.rejected(generation).next() {
             Some((position, _)) if position < generation.base().len() => &[],

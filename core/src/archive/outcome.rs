@@ -12,7 +12,6 @@ use crate::store::{Damage, Store};
 
 /// A state that was rebuilt from an archive.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Restored {
     /// The state, with all values in memory.
     pub store: Store,
@@ -22,12 +21,10 @@ pub struct Restored {
     pub mark: Mark,
     /// Problems that did not prevent the restore.
     pub warnings: Vec<Warning>,
-    #[doc(hidden)]
     pub disagreement: Option<Disagreement>,
 }
 
 /// Members have different states at the requested time, and their dates differ by over a second.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Disagreement {
     /// The lower and the higher revision at that time.

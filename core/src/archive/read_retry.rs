@@ -15,7 +15,6 @@ const MIN_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// The retries of a restore's requests, one request at a time. Times are monotonic.
-#[doc(hidden)]
 #[derive(Default, Debug)]
 pub struct ReadRetry {
     /// When the current request began to fail.
@@ -27,7 +26,6 @@ pub struct ReadRetry {
 }
 
 /// What to do about a failed request.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadDecision {
     /// Repeat it after this delay.

@@ -36,7 +36,7 @@ pub(super) struct Record {
 
 impl Record {
     /// Returns `None` if the file is corrupted or has another owner.
-    pub fn decode(owner: u64, file: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(owner: u64, file: &[u8]) -> Option<Self> {
         let rows = unseal(NAME, file).ok()?.strip_prefix(&owner.to_be_bytes())?;
         let generations = rows.as_chunks::<ROW_BYTES>().0.iter().map(|row| {
             let mut row = &row[..];
@@ -46,7 +46,7 @@ impl Record {
         Some(Self { generations: generations.collect(), is_dirty: false })
     }
 
-    pub fn encode(&self, owner: u64) -> Bytes {
+    pub(crate) fn encode(&self, owner: u64) -> Bytes {
         seal(NAME, size_of_val(&owner) + ROW_BYTES * self.generations.len(), |out| {
             out.put_u64(owner);
             for Owned { id, completed } in &self.generations {
@@ -57,23 +57,23 @@ impl Record {
         })
     }
 
-    pub fn generations(&self) -> &[Owned] {
+    pub(crate) fn generations(&self) -> &[Owned] {
         &self.generations
     }
 
     /// Returns the newest complete generation and when it became so, unless it is defective.
-    pub fn last_complete(&self) -> Option<(GenerationId, u64)> {
+    pub(crate) fn last_complete(&self) -> Option<(GenerationId, u64)> {
         let last = self.generations.iter().rev().find_map(|it| Some((it.id, it.completed?)));
         last.filter(|(_, completed)| *completed != DEFECTIVE)
     }
 
     /// Returns the complete generations that are not defective, and when they became so.
-    pub fn usable(&self) -> impl Iterator<Item = (GenerationId, u64)> + Clone {
+    pub(crate) fn usable(&self) -> impl Iterator<Item = (GenerationId, u64)> + Clone {
         let complete = self.generations.iter().filter_map(|it| Some((it.id, it.completed?)));
         complete.filter(|(_, completed)| *completed != DEFECTIVE)
     }
 
-    pub fn add(&mut self, id: GenerationId) {
+    pub(crate) fn add(&mut self, id: GenerationId) {
         if self.generations.len() >= MAX_GENERATIONS {
             self.generations.remove(0);
         }
@@ -81,7 +81,7 @@ impl Record {
         self.is_dirty = true;
     }
 
-    pub fn set_completed(&mut self, id: GenerationId, unix_ms: Option<u64>) {
+    pub(crate) fn set_completed(&mut self, id: GenerationId, unix_ms: Option<u64>) {
         if let Some(owned) = self.generations.iter_mut().find(|owned| owned.id == id) {
             owned.completed = unix_ms;
             self.is_dirty = true;
@@ -89,11 +89,11 @@ impl Record {
     }
 
     /// Keeps a generation from replacing earlier ones, by dating its base after any window.
-    pub fn set_defective(&mut self, id: GenerationId) {
+    pub(crate) fn set_defective(&mut self, id: GenerationId) {
         self.set_completed(id, Some(DEFECTIVE));
     }
 
-    pub fn remove(&mut self, id: GenerationId) {
+    pub(crate) fn remove(&mut self, id: GenerationId) {
         self.generations.retain(|owned| owned.id != id);
         self.is_dirty = true;
     }

@@ -56,7 +56,7 @@ pub(super) struct Replay<'a> {
 
 impl<'a> Replay<'a> {
     /// Loads a generation's base, if it is usable, and plans to read its entries up to `until`.
-    pub fn load<S: Source>(
+    pub(crate) fn load<S: Source>(
         generation: &'a Generation,
         until: Index,
         objects: &mut Objects<'_, S>,
@@ -84,7 +84,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Applies the next entry. With an empty route, it uses only the generation of the base.
-    pub fn advance<S: Source>(
+    pub(crate) fn advance<S: Source>(
         &mut self,
         route: &Route,
         chains: &mut [Chain<'a>],
@@ -121,7 +121,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Removes the compacted history.
-    pub fn remove_compacted(&mut self) {
+    pub(crate) fn remove_compacted(&mut self) {
         while self.store.remove_compacted(SWEEP_BUDGET).left == Left::More {}
     }
 

@@ -20,7 +20,6 @@ use crate::wal::Identity;
 const BODY_BYTES: usize = 49;
 
 /// A member's retention and progress. It is replaced every five minutes.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Report {
     pub identity: Identity,

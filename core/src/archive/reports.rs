@@ -18,7 +18,6 @@ use crate::types::Index;
 const MAX_SKEW_MS: u64 = 60_000;
 
 /// The reports at a destination.
-#[doc(hidden)]
 #[derive(Default, Debug)]
 pub struct Reports {
     readable: Vec<(Report, Listed)>,

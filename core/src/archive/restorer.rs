@@ -63,7 +63,6 @@ impl<'a, S: Source> Restorer<'a, S> {
     }
 
     /// Restores `revision`, in order to apply the later entries one at a time.
-    #[doc(hidden)]
     pub fn walk(&mut self, revision: i64) -> Result<Walk<'_, S>, RestoreError<S::Error>> {
         let mut history = self.history().map_err(RestoreError::Source)?;
         let found = find(&mut history, Target::Revision(revision));
@@ -77,7 +76,6 @@ impl<'a, S: Source> Restorer<'a, S> {
     }
 
     /// Returns the generations that lead to `id` or continue it, or `None` if it does not exist.
-    #[doc(hidden)]
     pub fn history_of(mut self, id: GenerationId) -> Result<Option<Catalog>, S::Error> {
         let (mut history, mut kept) = (self.history()?, BTreeSet::new());
         let ends = history.generations.iter().map(State::last_of);
@@ -92,7 +90,6 @@ impl<'a, S: Source> Restorer<'a, S> {
     }
 
     /// Replays each generation on its own, and returns the objects at which that fails.
-    #[doc(hidden)]
     pub fn replay_all(&mut self) -> Result<Vec<Defect>, S::Error> {
         let (generations, mut objects) = self.objects();
         for generation in generations {

@@ -89,22 +89,22 @@ enum Step {
 
 impl Retention {
     /// Lets the first round remove the abandoned generations up to `last`.
-    pub fn close_through(&mut self, last: GenerationId, record: &Record) {
+    pub(crate) fn close_through(&mut self, last: GenerationId, record: &Record) {
         let ids = record.generations().iter().rev().map(|it| it.id);
         self.closed.extend(ids.skip_while(|id| *id != last));
     }
 
     /// Audits the running generation as soon as the current round is over.
-    pub fn request_audit(&mut self) {
+    pub(crate) fn request_audit(&mut self) {
         (self.next_round, self.rounds_since_audit) = (Duration::ZERO, u32::MAX);
         self.closed.clear();
     }
 
-    pub fn abandon_round(&mut self) {
+    pub(crate) fn abandon_round(&mut self) {
         self.steps.clear();
     }
 
-    pub fn next_request(&mut self, cx: &mut Context<'_>) -> Option<Request> {
+    pub(crate) fn next_request(&mut self, cx: &mut Context<'_>) -> Option<Request> {
         if self.base_check.as_ref().is_some_and(|check| check.next_part().is_some()) {
             return None;
         }
@@ -155,7 +155,7 @@ impl Retention {
         self.destination_ms = None;
     }
 
-    pub fn complete(
+    pub(crate) fn complete(
         &mut self,
         result: Result<Vec<Listed>, Failed>,
         cx: &mut Context<'_>,

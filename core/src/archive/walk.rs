@@ -16,7 +16,6 @@ use crate::store::Store;
 use crate::types::Index;
 
 /// A restored store, and the archived entries after it.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Walk<'a, S> {
     history: History<'a, S>,
@@ -26,7 +25,6 @@ pub struct Walk<'a, S> {
 }
 
 /// The reason why a walk has no next entry.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WalkEnd {
     /// The archive has no later state.

@@ -119,7 +119,7 @@ impl Batch {
 }
 
 impl Writer {
-    pub fn new(id: GenerationId, store: &Store, config: &Config, now: Now) -> Self {
+    pub(crate) fn new(id: GenerationId, store: &Store, config: &Config, now: Now) -> Self {
         let mark = Mark::of(store, now.unix_ms);
         let capture = Some(store.capture(config.identity.cluster));
         Self {
@@ -147,49 +147,49 @@ impl Writer {
         }
     }
 
-    pub fn is_restorable(&self) -> bool {
+    pub(crate) fn is_restorable(&self) -> bool {
         self.base.is_none()
     }
 
-    pub fn may_upload(&self) -> bool {
+    pub(crate) fn may_upload(&self) -> bool {
         self.is_recorded && !self.is_delayed
     }
 
     /// Returns the approximate size of the base, while it is incomplete.
-    pub fn base_bytes(&self) -> Option<u64> {
+    pub(crate) fn base_bytes(&self) -> Option<u64> {
         self.base.as_ref().map(|base| base.store_bytes)
     }
 
     /// Returns when the base last made progress, while it is incomplete.
-    pub fn base_progress(&self) -> Option<Duration> {
+    pub(crate) fn base_progress(&self) -> Option<Duration> {
         self.base.as_ref().map(|base| base.progress)
     }
 
     /// Restarts the time in which the base must make progress.
-    pub fn restart_part(&mut self, now: Now) {
+    pub(crate) fn restart_part(&mut self, now: Now) {
         self.base.iter_mut().for_each(|base| base.part.opened = now.monotonic);
     }
 
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         !self.is_open && self.is_restorable() && self.segments.is_empty()
     }
 
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.segments.iter().map(|segment| segment.bytes).sum()
     }
 
     /// Returns when the store first changed after [`Self::uploaded`].
-    pub fn lagging_since(&self) -> Option<Duration> {
+    pub(crate) fn lagging_since(&self) -> Option<Duration> {
         self.segments.front().map(|segment| segment.opened).or(self.missed)
     }
 
     /// Closes the generation, because the store has a change that it will not get.
-    pub fn miss(&mut self, now: Now) {
+    pub(crate) fn miss(&mut self, now: Now) {
         self.is_open = false;
         self.missed.get_or_insert(now.monotonic);
     }
 
-    pub fn append(&mut self, (mark, command): Item, config: &Config, now: Now) {
+    pub(crate) fn append(&mut self, (mark, command): Item, config: &Config, now: Now) {
         if !self.is_open {
             return self.miss(now);
         }
@@ -204,7 +204,7 @@ impl Writer {
     }
 
     /// Whether it is time for the next generation.
-    pub fn needs_successor(&self, store: &Store, config: &Config, now: Now) -> bool {
+    pub(crate) fn needs_successor(&self, store: &Store, config: &Config, now: Now) -> bool {
         // Bases then add at most half to the uploads, and a replay is proportional to the store.
         let is_long = self.log_bytes >= config.generation_bytes.max(2 * store.size_in_use());
         let age = now.monotonic.saturating_sub(self.started);
@@ -216,7 +216,7 @@ impl Writer {
     }
 
     /// Returns the reason to abandon the base, if there is one.
-    pub fn obstacle(&self, store: &Store, config: &Config, now: Now) -> Option<Notice> {
+    pub(crate) fn obstacle(&self, store: &Store, config: &Config, now: Now) -> Option<Notice> {
         let base = self.base.as_ref()?;
         if !self.is_delayed && now.monotonic >= base.part.opened + config.stall_timeout {
             Some(Notice::Stalled(self.id))
@@ -232,7 +232,7 @@ impl Writer {
     }
 
     /// Captures one more chunk of the incomplete base, or returns its next part.
-    pub fn next_part(
+    pub(crate) fn next_part(
         &mut self,
         store: &Store,
         config: &Config,
@@ -251,51 +251,51 @@ impl Writer {
     }
 
     /// Whether the oldest segment should be uploaded now.
-    pub fn has_due_segment(&self, config: &Config, now: Now) -> bool {
+    pub(crate) fn has_due_segment(&self, config: &Config, now: Now) -> bool {
         self.segments.front().filter(|segment| !segment.needs_load()).is_some_and(|segment| {
             let is_old = now.monotonic.saturating_sub(segment.opened) >= config.max_lag / 2;
             self.may_upload() && (is_old || !self.is_open || segment.is_full(config))
         })
     }
 
-    pub fn next_segment(&mut self) -> Option<Upload> {
+    pub(crate) fn next_segment(&mut self) -> Option<Upload> {
         Some(self.segments.front_mut()?.seal_segment(self.id, self.base.is_some()))
     }
 
     /// Returns its segments in the spool.
-    pub fn files(&self) -> impl Iterator<Item = SpoolFile> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = SpoolFile> {
         self.segments.iter().filter_map(|segment| segment.spooled)
     }
 
     /// Whether a segment has left the buffer for the spool.
-    pub fn has_freed_segments(&self) -> bool {
+    pub(crate) fn has_freed_segments(&self) -> bool {
         self.segments.iter().any(|segment| segment.bytes == 0)
     }
 
     /// Whether an entry up to `index` is neither uploaded nor in the spool.
-    pub fn has_unsaved(&self, index: Index) -> bool {
+    pub(crate) fn has_unsaved(&self, index: Index) -> bool {
         self.segments.iter().any(|segment| segment.is_unsaved(index))
     }
 
     /// Returns the oldest segment with such an entry.
-    pub fn segment_to_save(&mut self, index: Index) -> Option<Upload> {
+    pub(crate) fn segment_to_save(&mut self, index: Index) -> Option<Upload> {
         let segment = self.segments.iter_mut().find(|segment| segment.is_unsaved(index))?;
         Some(segment.seal_segment(self.id, self.base.is_some()))
     }
 
     /// Whether the spool could take a segment from the buffer.
-    pub fn can_free(&self, config: &Config) -> bool {
+    pub(crate) fn can_free(&self, config: &Config) -> bool {
         self.segments.iter().skip(1).any(|segment| segment.bytes > 0 && segment.is_full(config))
     }
 
     /// Returns the newest full segment in the buffer, unless it is the next to be uploaded.
-    pub fn segment_to_spool(&mut self, config: &Config) -> Option<Upload> {
+    pub(crate) fn segment_to_spool(&mut self, config: &Config) -> Option<Upload> {
         let mut waiting = self.segments.iter_mut().skip(1);
         let segment = waiting.rfind(|it| it.spooled.is_none() && it.is_full(config))?;
         Some(segment.seal_segment(self.id, self.base.is_some()))
     }
 
-    pub fn on_saved(&mut self, file: SpoolFile) {
+    pub(crate) fn on_saved(&mut self, file: SpoolFile) {
         let is_saved = |it: &&mut Batch| it.sealed.as_ref().is_some_and(|it| file.holds(it));
         if let Some(segment) = self.segments.iter_mut().find(is_saved) {
             segment.spooled = Some(file);
@@ -303,17 +303,17 @@ impl Writer {
     }
 
     /// Frees the memory of the segments in the spool, except for the next to be uploaded.
-    pub fn free_saved(&mut self) {
+    pub(crate) fn free_saved(&mut self) {
         for segment in self.segments.iter_mut().skip(1).filter(|it| it.spooled.is_some()) {
             (segment.bytes, segment.sealed) = (0, None);
         }
     }
 
-    pub fn segment_to_load(&self) -> Option<SpoolFile> {
+    pub(crate) fn segment_to_load(&self) -> Option<SpoolFile> {
         self.segments.front().filter(|segment| segment.needs_load())?.spooled
     }
 
-    pub fn on_loaded(&mut self, upload: &Upload) {
+    pub(crate) fn on_loaded(&mut self, upload: &Upload) {
         if self.segment_to_load().is_some_and(|file| file.holds(upload)) {
             self.segments[0].sealed = Some(upload.clone());
         }
@@ -321,7 +321,7 @@ impl Writer {
 
     /// Closes the generation before its first segment that is only in the spool, if it has one.
     /// Returns its last revision.
-    pub fn discard_spooled(&mut self) -> Option<i64> {
+    pub(crate) fn discard_spooled(&mut self) -> Option<i64> {
         let first = self.segments.iter().position(Batch::needs_load);
         self.segments.iter_mut().for_each(|segment| segment.spooled = None);
         let discarded = self.segments.drain(first?..).next()?;
@@ -329,7 +329,7 @@ impl Writer {
         Some(self.segments.back().map_or(self.uploaded.revision, |segment| segment.revision))
     }
 
-    pub fn acknowledge(&mut self, name: Name, now: Now) {
+    pub(crate) fn acknowledge(&mut self, name: Name, now: Now) {
         let batch = match name.kind {
             Kind::Part { is_last: true, .. } => self.base.take().map(|base| base.part),
             Kind::Part { number, .. } => self.base.as_mut().map(|base| {

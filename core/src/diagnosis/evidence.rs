@@ -52,7 +52,7 @@ fn keep_better<'a>(best: &mut BTreeMap<NodeId, &'a Observation>, new: &'a Observ
 }
 
 impl<'a> Evidence<'a> {
-    pub fn new(views: &'a [View]) -> Self {
+    pub(crate) fn new(views: &'a [View]) -> Self {
         let (mut current, mut last, mut stalled) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for view in views {
@@ -90,24 +90,24 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the members in the order of their names.
-    pub fn ids(&self) -> impl Iterator<Item = NodeId> + Clone {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = NodeId> + Clone {
         self.ids.iter().copied()
     }
 
-    pub fn member(&self, id: NodeId) -> Option<&'a Member> {
+    pub(crate) fn member(&self, id: NodeId) -> Option<&'a Member> {
         self.members.iter().find(|member| member.id == id.0)
     }
 
-    pub fn voters(&self) -> impl Iterator<Item = NodeId> + Clone {
+    pub(crate) fn voters(&self) -> impl Iterator<Item = NodeId> + Clone {
         self.voters.iter().copied()
     }
 
-    pub fn quorum(&self) -> usize {
+    pub(crate) fn quorum(&self) -> usize {
         self.voters().count() / 2 + 1
     }
 
     /// Returns a member's name if that identifies it, and otherwise its ID.
-    pub fn name(&self, id: NodeId) -> String {
+    pub(crate) fn name(&self, id: NodeId) -> String {
         let is_unique =
             |name: &&String| self.members.iter().filter(|it| it.name == **name).count() == 1;
         match self.member(id).map(|member| &member.name).filter(is_unique) {
@@ -117,22 +117,22 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    pub fn names(&self, ids: &[NodeId]) -> String {
+    pub(crate) fn names(&self, ids: &[NodeId]) -> String {
         list(ids.iter().map(|id| self.name(*id)))
     }
 
     /// Returns what `observer` currently reports about `peer`.
-    pub fn link(&self, observer: NodeId, peer: NodeId) -> Option<&'a Link> {
+    pub(crate) fn link(&self, observer: NodeId, peer: NodeId) -> Option<&'a Link> {
         self.current.get(&observer)?.link(peer)
     }
 
     /// Returns what all members currently report about `peer`.
-    pub fn links_to(&self, peer: NodeId) -> impl Iterator<Item = &'a Link> {
+    pub(crate) fn links_to(&self, peer: NodeId) -> impl Iterator<Item = &'a Link> {
         self.current.values().filter_map(move |it| it.link(peer))
     }
 
     /// Whether two members can communicate, if there is evidence.
-    pub fn is_up(&self, a: NodeId, b: NodeId) -> Option<bool> {
+    pub(crate) fn is_up(&self, a: NodeId, b: NodeId) -> Option<bool> {
         let reports = self.link(a, b).into_iter().chain(self.link(b, a));
         let follows =
             |one, other: NodeId| self.current.get(one).is_some_and(|it| it.leader == other.0);
@@ -140,16 +140,16 @@ impl<'a> Evidence<'a> {
     }
 
     /// Whether a member has responded to the client or to another member.
-    pub fn is_alive(&self, id: NodeId) -> bool {
+    pub(crate) fn is_alive(&self, id: NodeId) -> bool {
         self.current.contains_key(&id) || self.links_to(id).any(|link| link.is_up)
     }
 
     /// Returns the leader's view of a follower.
-    pub fn progress(&self, id: NodeId) -> Option<Progress> {
+    pub(crate) fn progress(&self, id: NodeId) -> Option<Progress> {
         self.link(self.leader?.1, id)?.progress
     }
 
-    pub fn release(&self, id: NodeId) -> Option<String> {
+    pub(crate) fn release(&self, id: NodeId) -> Option<String> {
         if self.links_to(id).any(|link| link.is_older) {
             return Some("0.4.0 or older".into());
         }
@@ -157,7 +157,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the alarms of the member that has applied the most.
-    pub fn alarms(&self) -> &'a [AlarmMember] {
+    pub(crate) fn alarms(&self) -> &'a [AlarmMember] {
         self.current.values().max_by_key(|it| it.applied).map_or(&[], |it| &it.alarms)
     }
 }

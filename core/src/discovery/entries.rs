@@ -27,7 +27,7 @@ pub struct Entry {
 
 /// The state of this member's registration.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RegistrationStatus {
+pub(crate) enum RegistrationStatus {
     /// The member is not registered, and the cluster is not full.
     Missing,
     /// The member is registered, but others are missing. Holds the number of registered members.
@@ -72,7 +72,7 @@ impl Entry {
 }
 
 /// Parses and validates the cluster size.
-pub fn parse_size(text: Option<&str>) -> Result<usize, DiscoveryError> {
+pub(crate) fn parse_size(text: Option<&str>) -> Result<usize, DiscoveryError> {
     let text = text.ok_or(DiscoveryError::NoSize)?;
     let size = text.trim().parse().ok();
     size.filter(|size| (1..=MAX_MEMBERS).contains(size))
@@ -80,7 +80,7 @@ pub fn parse_size(text: Option<&str>) -> Result<usize, DiscoveryError> {
 }
 
 /// Returns the status of `own` in a cluster of `size` members.
-pub fn registration_status(
+pub(crate) fn registration_status(
     mut entries: Vec<Entry>,
     own: &Entry,
     size: usize,

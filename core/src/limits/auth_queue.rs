@@ -136,7 +136,6 @@ impl AuthQueue {
     }
 
     /// Takes the attempts that have repeated a wrong password, each with the delay of its rejection.
-    #[doc(hidden)]
     pub fn take_repeats(&mut self) -> Vec<(Attempt, Ticks)> {
         core::mem::take(&mut self.repeats)
     }

@@ -159,7 +159,6 @@ impl LargeRequests {
 
     /// Queues a large request, and admits it if it fits. Requests of unknown origin share one queue,
     /// and use no reserve.
-    #[doc(hidden)]
     pub fn arrive(&mut self, from: Option<Uploader>, bytes: usize) -> Result<Ticket, Unavailable> {
         self.last += 1;
         let ticket =
@@ -176,7 +175,6 @@ impl LargeRequests {
     }
 
     /// Decides whether a request may be read. It keeps waiting while admitted requests progress.
-    #[doc(hidden)]
     pub fn poll(&self, ticket: &mut Ticket) -> LargeRequestAdmission {
         if mem::replace(&mut ticket.progress, self.progress) < self.progress {
             ticket.idle = Ticks(0);
@@ -188,7 +186,6 @@ impl LargeRequests {
 
     /// Decides whether an incomplete request has timed out. `received` is the total of its whole
     /// connection, because the client chooses the order in which it sends its streams.
-    #[doc(hidden)]
     pub fn is_stalled(&mut self, timer: &mut UploadTimer, received: u64) -> bool {
         timer.idle.0 += UploadTimer::INTERVAL.0;
         if received >= timer.received + PROGRESS_BYTES {

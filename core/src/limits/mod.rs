@@ -16,16 +16,11 @@ pub use large_requests::{
     LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, RECEIVING_TIME, REQUEST_WINDOW, Ticket,
     UNREAD_BYTES,
 };
-#[doc(hidden)]
 pub use large_requests::{UploadTimer, Uploader};
-#[doc(hidden)]
 pub use log_buffer::{LineKind, LogBuffer};
-#[doc(hidden)]
 pub use piece_memory::LoadKind;
 pub(crate) use piece_memory::{PIECE_RANGE, PIECES_PER_STREAM};
 pub use queue_load::Load;
 pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
-#[doc(hidden)]
 pub use send_windows::{SendProgress, SendWindows};
-#[doc(hidden)]
 pub use wrong_passwords::Guess;

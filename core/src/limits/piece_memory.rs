@@ -22,9 +22,9 @@ use super::response_memory::{ResponseAction, ResponseId, ResponseLimits};
 use crate::types::duration;
 
 /// Two pieces are in the transport while a third is loaded and encoded.
-pub const PIECES_PER_STREAM: usize = 3;
+pub(crate) const PIECES_PER_STREAM: usize = 3;
 /// The ratio of the largest piece to the smallest.
-pub const PIECE_RANGE: usize = 16;
+pub(crate) const PIECE_RANGE: usize = 16;
 /// Beside other streams, a client must read this many pieces' worth promptly for a piece size.
 const PROOF_PIECES: usize = 8;
 /// The ratio of the stall timeout to the time from which a client is slow: 200 ms in the server.
@@ -92,7 +92,7 @@ enum Value {
 type Actions = Vec<(ResponseId, ResponseAction)>;
 
 impl PieceMemory {
-    pub fn new(limits: ResponseLimits) -> Self {
+    pub(crate) fn new(limits: ResponseLimits) -> Self {
         Self {
             limits,
             slow: duration(limits.stall_timeout) / SLOW_PER_STALL,
@@ -108,15 +108,15 @@ impl PieceMemory {
         }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.growth_bytes + self.value_bytes
     }
 
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    pub fn next_piece(&mut self, id: ResponseId, now: Duration) -> usize {
+    pub(crate) fn next_piece(&mut self, id: ResponseId, now: Duration) -> usize {
         let ResponseLimits { capacity, small: largest, .. } = self.limits;
         let smallest = self.limits.min_piece();
         let stream = self.streams.entry(id).or_default();
@@ -142,7 +142,7 @@ impl PieceMemory {
     }
 
     /// Queues a stream for `bytes` of values, unless it has the memory for them.
-    pub fn request(&mut self, id: ResponseId, bytes: usize) -> bool {
+    pub(crate) fn request(&mut self, id: ResponseId, bytes: usize) -> bool {
         let stream = &self.streams[&id];
         let held = if let Value::InUse { bytes, .. } = stream.value { bytes } else { 0 };
         if bytes <= held.max(stream.piece) {
@@ -155,12 +155,12 @@ impl PieceMemory {
         false
     }
 
-    pub fn load_kind(&self, id: ResponseId) -> LoadKind {
+    pub(crate) fn load_kind(&self, id: ResponseId) -> LoadKind {
         self.streams[&id].next_load
     }
 
     /// Returns whether the stream may keep its value.
-    pub fn on_piece(&mut self, id: ResponseId, has_value: bool, now: Duration) -> bool {
+    pub(crate) fn on_piece(&mut self, id: ResponseId, has_value: bool, now: Duration) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return false };
         (stream.sent_at, stream.next_load) = (Some(now), LoadKind::First);
         stream.prompt_bytes = stream.prompt_bytes.saturating_add(stream.piece);
@@ -175,21 +175,21 @@ impl PieceMemory {
     }
 
     /// Takes back everything but the pieces in the transport.
-    pub fn cancel(&mut self, id: ResponseId) {
+    pub(crate) fn cancel(&mut self, id: ResponseId) {
         self.set(id, Value::None);
     }
 
-    pub fn close(&mut self, id: ResponseId) {
+    pub(crate) fn close(&mut self, id: ResponseId) {
         self.cancel(id);
         self.growth_bytes -= self.streams.remove(&id).map_or(0, |stream| stream.growth_bytes);
     }
 
-    pub fn advance(&mut self, now: Duration) {
+    pub(crate) fn advance(&mut self, now: Duration) {
         self.now = self.now.max(now);
     }
 
     /// Takes values back for reservations and for waiting streams, and resumes those.
-    pub fn share(&mut self, unreserved: usize, actions: &mut Actions) {
+    pub(crate) fn share(&mut self, unreserved: usize, actions: &mut Actions) {
         self.unreserved = unreserved;
         while self.value_bytes > self.value_capacity() && self.keepers.len() > 1 {
             self.take_oldest(actions);
@@ -211,7 +211,7 @@ impl PieceMemory {
     }
 
     /// Returns when [`Self::share`] can do something for the first waiting stream.
-    pub fn next_share(&self) -> Option<Duration> {
+    pub(crate) fn next_share(&self) -> Option<Duration> {
         let (&(kind, _), &(_, bytes)) = self.waiting.first_key_value()?;
         let fits_at = if self.fits(bytes) { self.now } else { self.keepers.first()?.0 + self.slow };
         Some(match kind {

@@ -32,7 +32,6 @@ use crate::types::Ticks;
 
 /// The limits of [`ResponseMemory`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ResponseLimits {
     /// The bytes that large responses share. Small ones share another quarter of that.
     pub capacity: usize,
@@ -50,7 +49,6 @@ pub struct ResponseId(u64);
 
 /// What the driver must do with a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ResponseAction {
     /// Continue it: it has the memory that it waited for.
     Resume,
@@ -59,7 +57,6 @@ pub enum ResponseAction {
     /// Stop protecting its values from compaction.
     Unpin,
     /// Drop the value that it has partly sent. Only a driver that borrows values gets this.
-    #[doc(hidden)]
     ReleaseValue,
 }
 
@@ -174,7 +171,6 @@ impl ResponseMemory {
 
     /// Returns the longest time for which a response had waited only for other connections, at the
     /// last tick.
-    #[doc(hidden)]
     #[must_use]
     pub fn longest_delay(&self) -> Ticks {
         self.longest_delay
@@ -234,7 +230,6 @@ impl ResponseMemory {
 
     /// Shrinks a reservation to the `held` bytes of a message and its smallest pieces. It leaves the
     /// small pool if it can, where it would delay the small responses of its connection.
-    #[doc(hidden)]
     pub fn start_stream(&mut self, id: ResponseId, held: usize) {
         let Response { connection, state, .. } = self.responses[&id];
         let State::Holds(reserved @ 1..) = state else { return };
@@ -247,14 +242,12 @@ impl ResponseMemory {
 
     /// Returns the size limit of a stream's next piece. Call it once the transport holds at most one
     /// earlier piece. Times are those of any monotonic clock.
-    #[doc(hidden)]
     pub fn next_piece(&mut self, id: ResponseId, now: Duration) -> usize {
         self.pieces.next_piece(id, now)
     }
 
     /// Gets the memory to load `bytes` of values for that piece. If this returns false, the response
     /// waits for [`ResponseAction::Resume`].
-    #[doc(hidden)]
     pub fn borrow_values(&mut self, id: ResponseId, bytes: usize, now: Duration) -> bool {
         if self.pieces.request(id, bytes) {
             return true;
@@ -264,7 +257,6 @@ impl ResponseMemory {
     }
 
     /// Returns how a stream must load the values of its next piece.
-    #[doc(hidden)]
     #[must_use]
     pub fn load_kind(&self, id: ResponseId) -> LoadKind {
         self.pieces.load_kind(id)
@@ -272,7 +264,6 @@ impl ResponseMemory {
 
     /// Records that the transport has got a piece. Returns whether the response may keep the value
     /// that this piece ends in, if it `has_value`, until [`ResponseAction::ReleaseValue`].
-    #[doc(hidden)]
     pub fn finish_piece(&mut self, id: ResponseId, has_value: bool, now: Duration) -> bool {
         let may_keep = self.pieces.on_piece(id, has_value, now);
         self.advance(now);
@@ -280,21 +271,18 @@ impl ResponseMemory {
     }
 
     /// Returns when to call [`Self::advance`], if a stream waits for the memory of a value.
-    #[doc(hidden)]
     #[must_use]
     pub fn next_deadline(&self) -> Option<Duration> {
         self.pieces.next_share()
     }
 
     /// Takes values from slow clients for the streams that wait.
-    #[doc(hidden)]
     pub fn advance(&mut self, now: Duration) {
         self.pieces.advance(now);
         self.share_values();
     }
 
     /// Returns the bytes that a response has reserved in the large pool.
-    #[doc(hidden)]
     #[must_use]
     pub fn large_bytes(&self, id: ResponseId) -> usize {
         self.responses[&id].state.large_bytes(self.limits.small)
@@ -316,7 +304,6 @@ impl ResponseMemory {
 
     /// Records that a response is being sent. If it is small, those that wait for its connection to
     /// release memory are not stalled, however long the transfer takes.
-    #[doc(hidden)]
     pub fn note_progress(&mut self, id: ResponseId) {
         let Response { connection, state, .. } = self.responses[&id];
         let connection = self.connections.get_mut(&connection).expect("it has a response");

@@ -29,17 +29,17 @@ struct Client {
 }
 
 impl<C: Ord + Copy> WrongPasswords<C> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { clients: BTreeMap::new() }
     }
 
-    pub fn contains(&self, client: C, guess: Guess) -> bool {
+    pub(crate) fn contains(&self, client: C, guess: Guess) -> bool {
         let client = self.clients.get(&client);
         client.is_some_and(|client| client.guesses.iter().any(|(known, _)| *known == guess))
     }
 
     /// Records a failure. Returns the number of earlier ones with this password.
-    pub fn record(&mut self, client: C, guess: Guess, now: Ticks) -> u32 {
+    pub(crate) fn record(&mut self, client: C, guess: Guess, now: Ticks) -> u32 {
         if self.clients.len() >= MAX_CLIENTS && !self.clients.contains_key(&client) {
             let oldest = self.clients.iter().min_by_key(|(_, client)| client.last_failure);
             let (&oldest, _) = oldest.expect("the table is full");

@@ -23,12 +23,12 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Creates a connection on which both sides have received data.
-    pub fn established(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
+    pub(crate) fn established(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
         Self { last_received: Some(now), ..Self::accepted(id, protocol, now) }
     }
 
     /// Creates an inbound connection whose handshake response may not have reached the peer yet.
-    pub fn accepted(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
+    pub(crate) fn accepted(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
         let (opened_at, last_confirmed) = (now, now);
         Self {
             id,
@@ -41,54 +41,54 @@ impl Connection {
         }
     }
 
-    pub fn is_dialled(&self) -> bool {
+    pub(crate) fn is_dialled(&self) -> bool {
         matches!(self.id, ConnectionId::Dialled(_))
     }
 
     /// Returns the ID that this member uses for the connection in heartbeats.
-    pub fn local_id(&self) -> u64 {
+    pub(crate) fn local_id(&self) -> u64 {
         match self.id {
             ConnectionId::Accepted(number) => number << 1,
             ConnectionId::Dialled(attempt) => attempt << 1 | 1,
         }
     }
 
-    pub fn has_heartbeats(&self) -> bool {
+    pub(crate) fn has_heartbeats(&self) -> bool {
         self.protocol >= TWO_WAY
     }
 
-    pub fn has_received(&self) -> bool {
+    pub(crate) fn has_received(&self) -> bool {
         self.last_received.is_some()
     }
 
     /// Whether the peer reads messages from it.
-    pub fn can_send(&self) -> bool {
+    pub(crate) fn can_send(&self) -> bool {
         self.has_received() && (self.is_dialled() || self.has_heartbeats())
     }
 
     /// Whether the peer has recently confirmed delivery. This is assumed if its protocol has no
     /// heartbeats.
-    pub fn is_confirmed(&self, now: Ticks, scale: TimeoutScale) -> bool {
+    pub(crate) fn is_confirmed(&self, now: Ticks, scale: TimeoutScale) -> bool {
         let timeout = scale.ticks(CONFIRMATION_TIMEOUT);
         self.has_received() && (!self.has_heartbeats() || now.0 - self.last_confirmed.0 < timeout.0)
     }
 
-    pub fn is_stable(&self, now: Ticks) -> bool {
+    pub(crate) fn is_stable(&self, now: Ticks) -> bool {
         now.0 - self.opened_at.0 >= STABLE_AFTER.0
     }
 
-    pub fn is_silent(&self, now: Ticks, span: Ticks) -> bool {
+    pub(crate) fn is_silent(&self, now: Ticks, span: Ticks) -> bool {
         now.0 - self.last_received.unwrap_or(self.opened_at).0 >= span.0
     }
 
     /// Whether this connection supersedes `other`.
-    pub fn replaces(&self, other: &Self) -> bool {
+    pub(crate) fn replaces(&self, other: &Self) -> bool {
         self.has_received() && self.id.is_newer_than(other.id)
     }
 
     /// Records that data arrived. Returns whether it was the first time, which proves that the peer
     /// received the handshake response.
-    pub fn on_received(&mut self, now: Ticks) -> bool {
+    pub(crate) fn on_received(&mut self, now: Ticks) -> bool {
         let first = self.last_received.replace(now).is_none();
         self.has_new_data = true;
         if first {
@@ -98,12 +98,12 @@ impl Connection {
     }
 
     /// Records that the peer confirmed delivery.
-    pub fn on_confirmed(&mut self, now: Ticks) {
+    pub(crate) fn on_confirmed(&mut self, now: Ticks) {
         self.last_confirmed = now;
     }
 
     /// Returns the peer's ID for this connection, if data has arrived since the last call.
-    pub fn take_ack(&mut self) -> Option<u64> {
+    pub(crate) fn take_ack(&mut self) -> Option<u64> {
         core::mem::take(&mut self.has_new_data).then_some(self.remote_id).flatten()
     }
 }

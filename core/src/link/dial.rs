@@ -50,7 +50,7 @@ enum Phase {
 }
 
 impl Dialler {
-    pub fn new(addresses: usize, handshake_timeout: Ticks) -> Self {
+    pub(crate) fn new(addresses: usize, handshake_timeout: Ticks) -> Self {
         let (phase, backoff) = (Phase::Backoff(Ticks(0)), MIN_BACKOFF);
         Self {
             addresses,
@@ -66,7 +66,7 @@ impl Dialler {
     }
 
     /// Begins the next attempt, if it is time.
-    pub fn dial(&mut self, now: Ticks) -> Option<Output> {
+    pub(crate) fn dial(&mut self, now: Ticks) -> Option<Output> {
         match self.phase {
             Phase::Backoff(until) if until <= now && self.addresses > 0 => {
                 self.attempt += 1;
@@ -78,55 +78,55 @@ impl Dialler {
     }
 
     /// Returns when the next attempt starts, or the current one times out.
-    pub fn due(&self) -> Option<Ticks> {
+    pub(crate) fn due(&self) -> Option<Ticks> {
         match self.phase {
             Phase::Backoff(until) => (self.addresses > 0).then_some(until),
             Phase::Dialing(reached) => reached.map(|at| Ticks(at.0 + self.handshake_timeout.0)),
         }
     }
 
-    pub fn is_trying(&self, attempt: u64) -> bool {
+    pub(crate) fn is_trying(&self, attempt: u64) -> bool {
         self.attempt == attempt && self.is_busy()
     }
 
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         matches!(self.phase, Phase::Dialing(_))
     }
 
     /// Whether the peer was last reported as unreachable.
-    pub fn is_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self) -> bool {
         !self.reported.is_empty()
     }
 
-    pub fn on_reached(&mut self, attempt: u64, now: Ticks) {
+    pub(crate) fn on_reached(&mut self, attempt: u64, now: Ticks) {
         if self.is_trying(attempt) {
             self.phase = Phase::Dialing(Some(now));
         }
     }
 
     /// Returns the current attempt if its handshake has timed out.
-    pub fn overdue(&self, now: Ticks) -> Option<u64> {
+    pub(crate) fn overdue(&self, now: Ticks) -> Option<u64> {
         let timeout = self.handshake_timeout;
         let late = matches!(self.phase, Phase::Dialing(Some(at)) if now.0 - at.0 >= timeout.0);
         late.then_some(self.attempt)
     }
 
-    pub fn timeout_reason(&self) -> String {
+    pub(crate) fn timeout_reason(&self) -> String {
         format!("no handshake response within {} s", self.handshake_timeout.0 / 100)
     }
 
-    pub fn on_response(&mut self) {
+    pub(crate) fn on_response(&mut self) {
         self.has_responded = true;
     }
 
     /// Records a successful handshake. The next attempt still observes the backoff.
-    pub fn on_dialled(&mut self, now: Ticks) {
+    pub(crate) fn on_dialled(&mut self, now: Ticks) {
         self.on_response();
         self.phase = Phase::Backoff(Ticks(now.0 + self.backoff.0));
     }
 
     /// Resets the backoff once a connection is stable. Returns the event to log, if any.
-    pub fn on_stable(&mut self) -> Option<LinkNotice> {
+    pub(crate) fn on_stable(&mut self) -> Option<LinkNotice> {
         self.backoff = MIN_BACKOFF;
         let is_news = self.has_responded && !core::mem::take(&mut self.reported).is_empty();
         is_news.then_some(LinkNotice::Reached)
@@ -134,7 +134,7 @@ impl Dialler {
 
     /// Records that an attempt failed, or that its connection closed early. Returns the address and
     /// reason, unless they were already reported.
-    pub fn fail(&mut self, now: Ticks, reason: String) -> Option<(usize, String)> {
+    pub(crate) fn fail(&mut self, now: Ticks, reason: String) -> Option<(usize, String)> {
         let address = self.address;
         self.has_responded = false;
         self.address = (address + 1) % self.addresses.max(1);
@@ -144,19 +144,19 @@ impl Dialler {
     }
 
     /// Records that the latest attempt was refused. Returns whether every address has now refused.
-    pub fn on_refused(&mut self) -> bool {
+    pub(crate) fn on_refused(&mut self) -> bool {
         let first =
             if self.refused.end == self.attempt { self.refused.start } else { self.attempt };
         self.refused = first..self.attempt + 1;
         self.refused.end - first >= self.addresses as u64
     }
 
-    pub fn forget_refusals(&mut self) {
+    pub(crate) fn forget_refusals(&mut self) {
         self.refused.start = self.refused.end;
     }
 
     /// Schedules the next attempt, and doubles the backoff.
-    pub fn back_off(&mut self, now: Ticks) {
+    pub(crate) fn back_off(&mut self, now: Ticks) {
         // The addresses are tried in turn, so they share the pause.
         let longest = (MAX_BACKOFF.0 / self.addresses.max(1) as u64).max(1);
         let pause = self.backoff.0.min(longest);
@@ -165,14 +165,14 @@ impl Dialler {
     }
 
     /// Starts over with a new number of addresses, which may be zero.
-    pub fn set_addresses(&mut self, addresses: usize, now: Ticks) {
+    pub(crate) fn set_addresses(&mut self, addresses: usize, now: Ticks) {
         (self.addresses, self.address, self.backoff) = (addresses, 0, MIN_BACKOFF);
         self.forget_refusals();
         self.dial_soon(now);
     }
 
     /// Shortens the current wait, because the next attempt will probably succeed.
-    pub fn dial_soon(&mut self, now: Ticks) {
+    pub(crate) fn dial_soon(&mut self, now: Ticks) {
         if let Phase::Backoff(until) = &mut self.phase {
             *until = (*until).min(Ticks(now.0 + MIN_BACKOFF.0));
         }

@@ -28,7 +28,6 @@
 //! - While no dialed connection works, the member redials at most [`MAX_BACKOFF`] after the last
 //!   attempt.
 
-#[doc(hidden)] // Public for the server and the simulator.
 pub mod bulk;
 mod connection;
 mod dial;
@@ -55,7 +54,6 @@ pub const PROBES: u64 = 4;
 /// The first protocol version with [disk reports](crate::member::DiskReport).
 pub const DISK_REPORTS: u64 = 5;
 /// The first protocol version with checksums, observations, and fragments for bulk messages.
-#[doc(hidden)]
 pub const FRAGMENTS: u64 = 6;
 /// Whether a member with this protocol version can apply auth commands. An older release can never
 /// get past such an entry, so none may be proposed while it is a member.
@@ -263,7 +261,6 @@ impl Link {
     }
 
     /// Returns a working connection other than the route. This member sends no bulk data on it.
-    #[doc(hidden)]
     #[must_use]
     pub fn spare_route(&self) -> Option<ConnectionId> {
         let works = |conn: &&Connection| {

@@ -10,7 +10,6 @@ use crate::types::Ticks;
 const DEFAULT_ELECTION_TIMEOUT: Ticks = Ticks::from_millis(1000);
 
 /// Converts a timeout that suits the default election timeout. None gets shorter.
-#[doc(hidden)] // Public for the server and the simulator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimeoutScale(Ticks);
 
@@ -21,16 +20,19 @@ impl Default for TimeoutScale {
 }
 
 impl TimeoutScale {
+    /// Returns the scale for a member with this election timeout.
     #[must_use]
     pub fn new(election_timeout: Ticks) -> Self {
         Self(election_timeout.max(DEFAULT_ELECTION_TIMEOUT))
     }
 
+    /// Scales a timeout in ticks.
     #[must_use]
     pub fn ticks(self, timeout: Ticks) -> Ticks {
         Ticks(self.number(timeout.0))
     }
 
+    /// Scales a timeout in real time.
     #[must_use]
     pub fn time(self, timeout: Duration) -> Duration {
         Duration::from_millis(self.number(timeout.as_millis() as u64))

@@ -63,7 +63,7 @@ pub struct QueuePosition {
 
 /// The progress of one call.
 #[derive(Debug)]
-pub struct Contender {
+pub(crate) struct Contender {
     kind: Kind,
     name: Bytes,
     lease: LeaseId,
@@ -98,13 +98,13 @@ enum Stage {
 
 impl Contender {
     /// Waits for a lock.
-    pub fn lock(request: LockRequest) -> Self {
+    pub(crate) fn lock(request: LockRequest) -> Self {
         let LockRequest { name, lease } = request;
         Self::new(Kind::Lock, &name, LeaseId(lease))
     }
 
     /// Waits until elected.
-    pub fn campaign(request: CampaignRequest) -> Self {
+    pub(crate) fn campaign(request: CampaignRequest) -> Self {
         let CampaignRequest { name, lease, value } = request;
         Self::new(Kind::Campaign(Bytes::copy_from_slice(&value)), &name, LeaseId(lease))
     }
@@ -125,7 +125,7 @@ impl Contender {
         }
     }
 
-    pub fn next(&self) -> Next {
+    pub(crate) fn next(&self) -> Next {
         match &self.stage {
             Stage::Grant => Next::Call(Request::LeaseGrant(LeaseGrantRequest { ttl: TTL, id: 0 })),
             Stage::Enter => Next::Call(self.enter()),
@@ -144,7 +144,7 @@ impl Contender {
         }
     }
 
-    pub fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
+    pub(crate) fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
         match (&self.stage, result) {
             (Stage::Grant, Ok(response)) => self.on_lease_granted(response),
             (Stage::Enter, Ok(response)) => self.on_entered(keys::txn(response)),
@@ -168,18 +168,18 @@ impl Contender {
     }
 
     /// Rechecks the queue if either key was deleted or a watch was canceled.
-    pub fn on_watch_response(&mut self, message: &WatchResponse) {
+    pub(crate) fn on_watch_response(&mut self, message: &WatchResponse) {
         let has_changed = message.canceled || !message.events.is_empty();
         if has_changed && matches!(self.stage, Stage::Wait(..)) {
             self.stage = Stage::Check;
         }
     }
 
-    pub fn on_watch_error(&mut self, error: CallFailure) {
+    pub(crate) fn on_watch_error(&mut self, error: CallFailure) {
         self.stage = Stage::Respond(Err(error.into()));
     }
 
-    pub fn on_sent(&mut self, received: bool) {
+    pub(crate) fn on_sent(&mut self, received: bool) {
         let Stage::Respond(result) = &self.stage else {
             panic!("{:?} has no response to send", self.stage)
         };
@@ -191,18 +191,18 @@ impl Contender {
         self.stage = if is_done { Stage::Done } else { Stage::Leave };
     }
 
-    pub fn give_up(&mut self) {
+    pub(crate) fn give_up(&mut self) {
         self.is_canceled = true;
         if matches!(self.stage, Stage::Wait(..)) {
             self.stage = Stage::Leave;
         }
     }
 
-    pub const fn is_leaving(&self) -> bool {
+    pub(crate) const fn is_leaving(&self) -> bool {
         matches!(self.stage, Stage::Leave)
     }
 
-    pub fn position(&self) -> Option<QueuePosition> {
+    pub(crate) fn position(&self) -> Option<QueuePosition> {
         self.position.clone()
     }
 

@@ -20,25 +20,25 @@ use crate::router::{Request, Response};
 use crate::types::LeaseId;
 
 /// Returns the key of the contender with `lease` under `name`.
-pub fn contender_key(name: &[u8], lease: LeaseId) -> Bytes {
+pub(crate) fn contender_key(name: &[u8], lease: LeaseId) -> Bytes {
     // As Go prints it: a negative number has a sign.
     let sign = if lease.0 < 0 { "-" } else { "" };
     [name, format!("/{sign}{:x}", lease.0.unsigned_abs()).as_bytes()].concat().into()
 }
 
 /// Returns the `key` and `range_end` that cover all contenders under `name`.
-pub fn prefix_range(name: &[u8]) -> (Bytes, Bytes) {
+pub(crate) fn prefix_range(name: &[u8]) -> (Bytes, Bytes) {
     // `0` is the byte after `/`.
     ([name, b"/"].concat().into(), [name, b"0"].concat().into())
 }
 
 /// Builds a read of the oldest key under `name`.
-pub fn oldest(name: &[u8]) -> RangeRequest {
+pub(crate) fn oldest(name: &[u8]) -> RangeRequest {
     by_creation(name, SortOrder::Ascend, 0)
 }
 
 /// Builds a read of the newest key under `name` that was created before revision `created`.
-pub fn newest_before(name: &[u8], created: i64) -> RangeRequest {
+pub(crate) fn newest_before(name: &[u8], created: i64) -> RangeRequest {
     by_creation(name, SortOrder::Descend, created - 1)
 }
 
@@ -56,19 +56,19 @@ fn by_creation(name: &[u8], order: SortOrder, newest: i64) -> RangeRequest {
 }
 
 /// Builds a read of one key.
-pub fn get(key: &Bytes) -> RangeRequest {
+pub(crate) fn get(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..RangeRequest::default() }
 }
 
 /// Builds a transaction that reads `ranges` at one revision.
-pub fn read(ranges: impl IntoIterator<Item = RangeRequest>) -> Request {
+pub(crate) fn read(ranges: impl IntoIterator<Item = RangeRequest>) -> Request {
     let success = ranges.into_iter().map(|range| operation(Op::RequestRange(range))).collect();
     Request::Txn(TxnRequest { success, ..TxnRequest::default() })
 }
 
 /// Builds a transaction that reads a key, puts it, and reads the oldest key under `name`. With
 /// `keeps_value`, an existing key keeps its value.
-pub fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
+pub(crate) fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
     let steps = |put: PutRequest| {
         let keys_only = |range| Op::RequestRange(RangeRequest { keys_only: true, ..range });
         [keys_only(get(&put.key)), Op::RequestPut(put), keys_only(oldest(name))]
@@ -86,19 +86,19 @@ pub fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
 }
 
 /// Builds a transaction that runs `then` if `condition` holds.
-pub fn only_if(condition: Compare, then: Op) -> Request {
+pub(crate) fn only_if(condition: Compare, then: Op) -> Request {
     let (compare, success) = (vec![condition], vec![operation(then)]);
     Request::Txn(TxnRequest { compare, success, ..TxnRequest::default() })
 }
 
 /// Builds a compare on the key's create revision, which is 0 if the key does not exist.
-pub fn created_at(key: &Bytes, revision: i64) -> Compare {
+pub(crate) fn created_at(key: &Bytes, revision: i64) -> Compare {
     let target = TargetUnion::CreateRevision(revision);
     equal(key, CompareTarget::Create, target)
 }
 
 /// Builds a compare on the key's mod revision.
-pub fn modified_at(key: &Bytes, revision: i64) -> Compare {
+pub(crate) fn modified_at(key: &Bytes, revision: i64) -> Compare {
     equal(key, CompareTarget::Mod, TargetUnion::ModRevision(revision))
 }
 
@@ -113,7 +113,7 @@ fn equal(key: &Bytes, target: CompareTarget, value: TargetUnion) -> Compare {
 }
 
 /// Builds a delete of one key.
-pub fn delete(key: &Bytes) -> DeleteRangeRequest {
+pub(crate) fn delete(key: &Bytes) -> DeleteRangeRequest {
     DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() }
 }
 
@@ -122,7 +122,7 @@ fn operation(request: Op) -> RequestOp {
 }
 
 /// Unwraps the router's response to a transaction.
-pub fn txn(response: Response) -> TxnResponse {
+pub(crate) fn txn(response: Response) -> TxnResponse {
     match response {
         Response::Applied(Applied::Txn(txn)) => txn,
         Response::Txn(found) => found.response(),
@@ -131,7 +131,7 @@ pub fn txn(response: Response) -> TxnResponse {
 }
 
 /// Returns the first key-value of each range response, and `None` for other operations.
-pub fn first_kvs(responses: Vec<ResponseOp>) -> impl Iterator<Item = Option<KeyValue>> {
+pub(crate) fn first_kvs(responses: Vec<ResponseOp>) -> impl Iterator<Item = Option<KeyValue>> {
     responses.into_iter().map(|part| match part.response {
         Some(OpResponse::ResponseRange(range)) => range.kvs.into_iter().next(),
         Some(
@@ -144,6 +144,6 @@ pub fn first_kvs(responses: Vec<ResponseOp>) -> impl Iterator<Item = Option<KeyV
 }
 
 /// Returns the header's revision, or 0 without a header.
-pub fn revision(header: &Option<ResponseHeader>) -> i64 {
+pub(crate) fn revision(header: &Option<ResponseHeader>) -> i64 {
     header.as_ref().map_or(0, |header| header.revision)
 }

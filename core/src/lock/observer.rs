@@ -25,7 +25,7 @@ use crate::router;
 
 /// The progress of one observer.
 #[derive(Debug)]
-pub struct Observer {
+pub(crate) struct Observer {
     name: Bytes,
     /// Responses not yet sent to the client.
     pending: VecDeque<Result<Response, Failure>>,
@@ -45,7 +45,7 @@ enum Stage {
 }
 
 impl Observer {
-    pub fn new(name: &[u8]) -> Self {
+    pub(crate) fn new(name: &[u8]) -> Self {
         Self {
             name: Bytes::copy_from_slice(name),
             pending: VecDeque::new(),
@@ -54,7 +54,7 @@ impl Observer {
         }
     }
 
-    pub fn next(&self) -> Next {
+    pub(crate) fn next(&self) -> Next {
         if let Some(response) = self.pending.front() {
             return Next::Tell(response.clone());
         }
@@ -77,7 +77,7 @@ impl Observer {
         }
     }
 
-    pub fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
+    pub(crate) fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
         if self.is_done() {
             return;
         }
@@ -97,7 +97,7 @@ impl Observer {
         };
     }
 
-    pub fn on_watch_response(&mut self, message: &WatchResponse) {
+    pub(crate) fn on_watch_response(&mut self, message: &WatchResponse) {
         if self.is_done() {
             return;
         }
@@ -130,20 +130,20 @@ impl Observer {
         }
     }
 
-    pub fn on_watch_error(&mut self, error: CallFailure) {
+    pub(crate) fn on_watch_error(&mut self, error: CallFailure) {
         if !self.is_done() {
             self.fail(error.into());
         }
     }
 
-    pub fn on_sent(&mut self, received: bool) {
+    pub(crate) fn on_sent(&mut self, received: bool) {
         self.pending.pop_front();
         if !received {
             self.give_up();
         }
     }
 
-    pub fn give_up(&mut self) {
+    pub(crate) fn give_up(&mut self) {
         self.pending.clear();
         self.stage = Stage::Done;
     }

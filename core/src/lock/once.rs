@@ -19,7 +19,7 @@ use crate::router::{self, Request};
 
 /// The progress of one call.
 #[derive(Debug)]
-pub enum Once {
+pub(crate) enum Once {
     /// The KV request to execute.
     Call(Kind, Box<Request>),
     /// The result to send to the client.
@@ -30,7 +30,7 @@ pub enum Once {
 
 /// Which call it is.
 #[derive(Clone, Copy, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     Unlock,
     Proclaim,
     Leader,
@@ -40,12 +40,12 @@ pub enum Kind {
 impl Once {
     /// Deletes the lock's key. The request has no revision, so the key may belong to another call
     /// by now.
-    pub fn unlock(request: &UnlockRequest) -> Self {
+    pub(crate) fn unlock(request: &UnlockRequest) -> Self {
         Self::call(Kind::Unlock, Request::DeleteRange(keys::delete(&request.key)))
     }
 
     /// Changes the value of a leader, if it still leads.
-    pub fn proclaim(request: ProclaimRequest) -> Self {
+    pub(crate) fn proclaim(request: ProclaimRequest) -> Self {
         let Some(LeaderKey { key, rev, lease, .. }) = request.leader else {
             return Self::Respond(Err(Failure::NoLeaderKey));
         };
@@ -57,12 +57,12 @@ impl Once {
     }
 
     /// Reads the current leader.
-    pub fn leader(request: &LeaderRequest) -> Self {
+    pub(crate) fn leader(request: &LeaderRequest) -> Self {
         Self::call(Kind::Leader, keys::read([keys::oldest(&request.name)]))
     }
 
     /// Deletes the key of a leader, if it still leads.
-    pub fn resign(request: ResignRequest) -> Self {
+    pub(crate) fn resign(request: ResignRequest) -> Self {
         let Some(LeaderKey { key, rev, .. }) = request.leader else {
             return Self::Respond(Err(Failure::NoLeaderKey));
         };
@@ -74,7 +74,7 @@ impl Once {
         Self::Call(kind, Box::new(request))
     }
 
-    pub fn next(&self) -> Next {
+    pub(crate) fn next(&self) -> Next {
         match self {
             Self::Call(_, request) => Next::Call((**request).clone()),
             Self::Respond(result) => Next::Tell(result.clone()),
@@ -82,12 +82,12 @@ impl Once {
         }
     }
 
-    pub fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
+    pub(crate) fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
         let Self::Call(kind, _) = self else { panic!("{self:?} has no request in flight") };
         *self = Self::Respond(result.map_err(Failure::Call).and_then(|it| translate(*kind, it)));
     }
 
-    pub fn on_sent(&mut self) {
+    pub(crate) fn on_sent(&mut self) {
         *self = Self::Done;
     }
 }

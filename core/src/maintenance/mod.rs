@@ -15,7 +15,6 @@ pub use auto_defrag::Sizes;
 pub use corruption_check::{
     HashCheck, HashCheckInput, HashCheckOutput, HashCheckSchedule, HashQuery, MemberSample,
 };
-#[doc(hidden)]
 pub use early_merge::EarlyMerge;
 pub use v2_expiry::V2Expiry;
 pub use write_stall::Unmerged;

@@ -64,20 +64,17 @@ impl Consensus {
 
     /// Returns why this member's log cannot follow the leader's. The driver must discard the round,
     /// [record](crate::startup::Admission::on_divergence) that, and exit.
-    #[doc(hidden)]
     #[must_use]
     pub fn divergence(&self) -> Option<Contradiction> {
         self.check.divergence
     }
 
     /// Returns a new sign that a peer's log contradicts this member's, for a warning.
-    #[doc(hidden)]
     pub fn take_contradiction(&mut self) -> Option<Contradiction> {
         self.check.warning.take()
     }
 
     /// Returns what the driver [passes](crate::startup::Admission::set_standing) to the handshake.
-    #[doc(hidden)]
     #[must_use]
     pub fn standing(&self) -> Standing {
         self.check.standing(self.member.raft_node(), self.member.now)
@@ -85,7 +82,6 @@ impl Consensus {
 
     /// Takes [these peers](crate::startup::Admission::restarted_peers). While the member is starting,
     /// call it before draining any of their messages.
-    #[doc(hidden)]
     pub fn set_restarted_peers(&mut self, peers: &BTreeSet<NodeId>) {
         self.check.restarted_peers.clone_from(peers);
     }
@@ -156,7 +152,6 @@ impl Consensus {
     }
 
     /// Reports the state of the bulk channel to `peer`. Call it before each drain that has a tick.
-    #[doc(hidden)]
     pub fn report_channel(&mut self, peer: NodeId, status: ChannelStatus) {
         let Member { raft, resends, .. } = &mut self.member;
         raft.report_transit(peer, status.transit);
@@ -164,7 +159,6 @@ impl Consensus {
     }
 
     /// See [`quorate_raft::Raft::campaign`]. Only the simulator calls it.
-    #[doc(hidden)]
     pub fn campaign(&mut self) -> bool {
         self.member.raft.campaign()
     }

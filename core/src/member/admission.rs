@@ -16,11 +16,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use crate::types::{NodeId, RequestId, Term};
 
 /// The number of forwarded request IDs that the server remembers per origin.
-pub const FORWARD_DEDUP_WINDOW: usize = 1 << 16;
+pub(crate) const FORWARD_DEDUP_WINDOW: usize = 1 << 16;
 
 /// The forwarded requests that a leader admitted in one term.
 #[derive(Clone, Debug)]
-pub struct Admission {
+pub(crate) struct Admission {
     /// Ids remembered per origin.
     window: usize,
     term: Term,
@@ -45,12 +45,12 @@ impl Origin {
 
 impl Admission {
     /// Creates a filter that remembers `window` IDs per origin.
-    pub fn new(window: usize) -> Self {
+    pub(crate) fn new(window: usize) -> Self {
         Self { window, term: Term::default(), origins: BTreeMap::new(), last_boot: BTreeMap::new() }
     }
 
     /// Records that this member leads `term`, and forgets earlier terms.
-    pub fn lead(&mut self, term: Term) {
+    pub(crate) fn lead(&mut self, term: Term) {
         if term != self.term {
             self.term = term;
             self.origins.clear();
@@ -59,14 +59,14 @@ impl Admission {
     }
 
     /// Whether this member led `term`, and certainly admitted no copy of `id` in it.
-    pub fn never_admitted(&self, term: Term, id: RequestId) -> bool {
+    pub(crate) fn never_admitted(&self, term: Term, id: RequestId) -> bool {
         let origin = self.origins.get(&(id.member, id.boot));
         let new = |origin: &Origin| id.n > origin.floor && !origin.admitted.contains(&id.n);
         term == self.term && origin.is_none_or(new)
     }
 
     /// Admits `id` if it is new in this term and not too old to tell. Returns whether it did.
-    pub fn admit(&mut self, term: Term, id: RequestId) -> bool {
+    pub(crate) fn admit(&mut self, term: Term, id: RequestId) -> bool {
         self.lead(term);
         if let Some(last) =
             self.last_boot.insert(id.member, id.boot).filter(|last| *last != id.boot)

@@ -108,7 +108,7 @@ pub(super) struct DivergenceCheck {
 }
 
 impl DivergenceCheck {
-    pub fn new(node: &Node, boot: u64) -> Self {
+    pub(crate) fn new(node: &Node, boot: u64) -> Self {
         let index = node.log().commit_index();
         let committed_at_start = LogId { index, term: node.log().term(index).unwrap_or_default() };
         let last = node.log().last();
@@ -129,7 +129,7 @@ impl DivergenceCheck {
     }
 
     /// Returns whether Raft may have the message.
-    pub fn admits(&mut self, node: &Node, envelope: &Envelope, now: Ticks) -> bool {
+    pub(crate) fn admits(&mut self, node: &Node, envelope: &Envelope, now: Ticks) -> bool {
         let (peer, term) = (envelope.from, node.current_term());
         if self.divergence.is_some() {
             return false;
@@ -155,7 +155,7 @@ impl DivergenceCheck {
         false
     }
 
-    pub fn standing(&self, node: &Node, now: Ticks) -> Standing {
+    pub(crate) fn standing(&self, node: &Node, now: Ticks) -> Standing {
         let leads_others = node.is_leader() && node.membership().voters.len() > 1;
         let timeouts = now.0 / node.config().election_timeout.0;
         Standing {

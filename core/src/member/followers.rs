@@ -4,12 +4,12 @@ use crate::raft::{Node, Progress};
 use crate::types::NodeId;
 
 /// Returns a leader's active followers, and the leader itself.
-pub fn active(leader: &Node) -> impl Iterator<Item = NodeId> {
+pub(crate) fn active(leader: &Node) -> impl Iterator<Item = NodeId> {
     select(leader, |progress| progress.activity().is_active()).chain([leader.id()])
 }
 
 /// Like [`active`], but omits followers that have never responded to this leader.
-pub fn responsive(leader: &Node) -> impl Iterator<Item = NodeId> {
+pub(crate) fn responsive(leader: &Node) -> impl Iterator<Item = NodeId> {
     let is_responsive = |progress: &Progress| {
         progress.activity().is_active() && progress.activity().has_responded()
     };
@@ -17,7 +17,7 @@ pub fn responsive(leader: &Node) -> impl Iterator<Item = NodeId> {
 }
 
 /// Returns the followers that have 90% of the log: etcd's rule for promoting a learner (CL-9).
-pub fn promotable(leader: &Node) -> impl Iterator<Item = NodeId> {
+pub(crate) fn promotable(leader: &Node) -> impl Iterator<Item = NodeId> {
     let last = leader.log().last().index.0;
     select(leader, move |progress| progress.match_index().0 >= last - last / 10)
 }

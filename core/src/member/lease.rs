@@ -85,7 +85,7 @@ const RESPONSES_PER_MESSAGE: usize = 16_384;
 
 /// A member's volatile lease state.
 #[derive(Clone, Debug)]
-pub struct Leases {
+pub(crate) struct Leases {
     /// Lease changes applied since the last flush.
     facts: Vec<Fact>,
     timers: Timers,
@@ -104,7 +104,7 @@ pub struct Leases {
 }
 
 impl Leases {
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Self {
             facts: Vec::new(),
             timers: Timers::new(config.lease_checkpoint_interval),
@@ -119,44 +119,44 @@ impl Leases {
     }
 
     /// Queues applied lease changes for the next flush.
-    pub fn on_applied(&mut self, facts: Vec<Fact>) {
+    pub(crate) fn on_applied(&mut self, facts: Vec<Fact>) {
         self.facts.extend(facts);
     }
 
     /// Queues a client request: KeepAlive if `renew` is set, otherwise TimeToLive.
-    pub fn enqueue(&mut self, n: u64, lease: LeaseId, renew: bool) {
+    pub(crate) fn enqueue(&mut self, n: u64, lease: LeaseId, renew: bool) {
         self.calls.enqueue(n, lease, renew);
     }
 
     /// Drops a timed-out request. Returns whether it was pending.
-    pub fn forget(&mut self, n: u64) -> bool {
+    pub(crate) fn forget(&mut self, n: u64) -> bool {
         self.calls.forget(n)
     }
 
     /// Drops the requests that timed out on the leader while its store was lagging.
-    pub fn drop_timed_out_calls(&mut self, now: Ticks, timeout: Ticks) {
+    pub(crate) fn drop_timed_out_calls(&mut self, now: Ticks, timeout: Ticks) {
         self.rounds.drop_timed_out(now, timeout);
     }
 
     /// Returns how many leases this member has renewed and expired as leader.
-    pub fn counts(&self) -> LeaseCounts {
+    pub(crate) fn counts(&self) -> LeaseCounts {
         self.counts
     }
 
     /// Returns the numbers of pending local requests, of requests to serve as leader, and of parked
     /// renewals.
-    pub fn pending_counts(&self) -> (usize, usize, usize) {
+    pub(crate) fn pending_counts(&self) -> (usize, usize, usize) {
         let parked = self.parked.values().map(BTreeSet::len).sum();
         (self.calls.pending_count(), self.rounds.pending_count() + self.responses.len(), parked)
     }
 
     /// Records the read index of a round that a quorum has confirmed.
-    pub fn confirmed(&mut self, round: u64, index: Index) {
+    pub(crate) fn confirmed(&mut self, round: u64, index: Index) {
         self.rounds.confirmed(round, index);
     }
 
     /// Discards all leader state after a term or leader change, and resends pending requests.
-    pub fn leader_changed(&mut self) {
+    pub(crate) fn leader_changed(&mut self) {
         self.timers.demote();
         self.rounds.clear();
         self.parked.clear();

@@ -47,7 +47,7 @@ const REMOVAL_GRACE: u64 = 2;
 
 /// The list of members, as far as consensus needs it.
 #[derive(Clone, Debug, Default)]
-pub struct Membership {
+pub(crate) struct Membership {
     listed: BTreeMap<NodeId, MemberRole>,
     removed: BTreeSet<NodeId>,
     /// The end of each recently removed member's grace period.
@@ -72,7 +72,7 @@ enum Step {
 
 impl Membership {
     /// Whether a node was removed, so that its messages are ignored.
-    pub fn has_removed(&self, node: NodeId) -> bool {
+    pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         self.removed.contains(&node) && !self.recently_removed.contains_key(&node)
     }
 
@@ -108,7 +108,7 @@ impl Membership {
     }
 
     /// Returns all members, including learners.
-    pub fn listed(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn listed(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.listed.keys().copied()
     }
 

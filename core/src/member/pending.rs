@@ -9,39 +9,39 @@ use super::proposals::Pending;
 
 /// Pending requests, by request number.
 #[derive(Clone, Debug, Default)]
-pub struct PendingRequests {
+pub(crate) struct PendingRequests {
     all: BTreeMap<u64, Pending>,
     bytes: u64,
 }
 
 impl PendingRequests {
-    pub fn insert(&mut self, n: u64, pending: Pending) {
+    pub(crate) fn insert(&mut self, n: u64, pending: Pending) {
         self.bytes += pending.bytes;
         self.bytes -= self.all.insert(n, pending).map_or(0, |former| former.bytes);
     }
 
-    pub fn remove(&mut self, n: u64) -> Option<Pending> {
+    pub(crate) fn remove(&mut self, n: u64) -> Option<Pending> {
         self.all.remove(&n).inspect(|pending| self.bytes -= pending.bytes)
     }
 
-    pub fn contains(&self, n: u64) -> bool {
+    pub(crate) fn contains(&self, n: u64) -> bool {
         self.all.contains_key(&n)
     }
 
-    pub fn get_mut(&mut self, n: u64) -> Option<&mut Pending> {
+    pub(crate) fn get_mut(&mut self, n: u64) -> Option<&mut Pending> {
         self.all.get_mut(&n)
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut Pending)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut Pending)> {
         self.all.iter_mut().map(|(n, pending)| (*n, pending))
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.all.len()
     }
 
     /// Returns the total size of the commands as received.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 }

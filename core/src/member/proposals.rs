@@ -42,7 +42,7 @@ const MAX_RESEND_BYTES: usize = 2 << 20;
 
 /// A token bucket that limits resent forwards.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ResendBudget {
+pub(crate) struct ResendBudget {
     next_scan: Ticks,
     bytes: usize,
     /// Whether the link to the leader was reported as congested for the next tick.
@@ -51,7 +51,7 @@ pub struct ResendBudget {
 
 /// A request that awaits its response.
 #[derive(Clone, Debug)]
-pub struct Pending {
+pub(crate) struct Pending {
     /// The term in which the command was proposed, or `None` if it is certainly in no log.
     pub proposed: Option<Term>,
     /// The command, for as long as it can be retried safely.
@@ -69,7 +69,7 @@ pub struct Pending {
 
 impl Pending {
     /// Creates the state for a new request.
-    pub fn new(leader_changes: u64, request: &Request) -> Self {
+    pub(crate) fn new(leader_changes: u64, request: &Request) -> Self {
         let is_read = matches!(request, Request::Read | Request::CatchUp);
         let bytes = if let Request::Propose(command) = request { command.len() as u64 } else { 0 };
         let (sent_at, backoff) = (Ticks(0), RETRY_INTERVAL);
@@ -77,7 +77,7 @@ impl Pending {
     }
 
     /// Marks the command as not proposed, once it is certain never to commit.
-    pub fn withdraw(&mut self) {
+    pub(crate) fn withdraw(&mut self) {
         (self.proposed, self.command) = (None, None);
     }
 

@@ -57,13 +57,14 @@ enum Stage {
     Published(Ticks),
 }
 
-impl Publish {
+impl Default for Publish {
     /// Creates the state machine, with no known leader.
-    #[must_use]
-    pub const fn new() -> Self {
+    fn default() -> Self {
         Self { has_leader: false, stage: Stage::Waiting(Ticks(0)) }
     }
+}
 
+impl Publish {
     /// Consumes one input; returns what to do.
     pub fn step(&mut self, input: PublishInput) -> PublishStep {
         self.stage = match (input, self.stage) {
@@ -108,7 +109,7 @@ mod tests {
 
     #[test]
     fn retries_until_applied_and_republishes_if_overwritten() {
-        let mut publish = Publish::new();
+        let mut publish = Publish::default();
         let left = |left| PublishStep::Wait(Some(Ticks(left)));
         for (input, step) in [
             (PublishInput::Tick(Ticks(500)), PublishStep::Wait(None)),

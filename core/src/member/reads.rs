@@ -16,7 +16,7 @@ use crate::types::{Index, Ticks};
 
 /// The request numbers of pending reads. Each queue is in arrival order.
 #[derive(Clone, Debug, Default)]
-pub struct Reads {
+pub(crate) struct Reads {
     round: u64,
     waiting: VecDeque<u64>,
     in_flight: VecDeque<u64>,
@@ -30,17 +30,17 @@ pub struct Reads {
 
 impl Reads {
     /// Creates an empty queue for the given heartbeat interval.
-    pub fn new(heartbeat: Ticks) -> Self {
+    pub(crate) fn new(heartbeat: Ticks) -> Self {
         Self { initial_backoff: doubled(heartbeat), ..Self::default() }
     }
 
     /// Queues read `n` for the next round.
-    pub fn enqueue(&mut self, n: u64) {
+    pub(crate) fn enqueue(&mut self, n: u64) {
         self.waiting.push_back(n);
     }
 
     /// Whether a ReadIndex request is due.
-    pub fn is_request_due(&self) -> bool {
+    pub(crate) fn is_request_due(&self) -> bool {
         self.begins_round() || (!self.in_flight.is_empty() && self.sent.is_none())
     }
 
@@ -49,7 +49,7 @@ impl Reads {
     }
 
     /// Returns the round for which to request a read index now, if any.
-    pub fn take_request(&mut self, now: Ticks) -> Option<u64> {
+    pub(crate) fn take_request(&mut self, now: Ticks) -> Option<u64> {
         if !self.is_request_due() {
             return None;
         }
@@ -63,7 +63,7 @@ impl Reads {
     }
 
     /// Schedules a resend if the response is overdue.
-    pub fn retry_overdue(&mut self, now: Ticks) {
+    pub(crate) fn retry_overdue(&mut self, now: Ticks) {
         if self.sent.take_if(|sent| now.0 - sent.0 >= self.backoff.0).is_some() {
             self.backoff = doubled(self.backoff);
         }
@@ -71,7 +71,7 @@ impl Reads {
 
     /// Records the read index of `round`. An earlier round is ignored, because its index may
     /// predate the reads.
-    pub fn confirmed(&mut self, round: u64, index: Index) {
+    pub(crate) fn confirmed(&mut self, round: u64, index: Index) {
         if round == self.round {
             let reads = core::mem::take(&mut self.in_flight);
             self.ready.entry(index).or_default().extend(reads);
@@ -80,14 +80,14 @@ impl Reads {
     }
 
     /// Aborts the current round after a leader change, and returns its reads.
-    pub fn leader_changed(&mut self) -> VecDeque<u64> {
+    pub(crate) fn leader_changed(&mut self) -> VecDeque<u64> {
         self.sent = None;
         self.round += u64::from(!self.in_flight.is_empty()); // A late response matches no round.
         core::mem::take(&mut self.in_flight)
     }
 
     /// Removes and returns the reads whose index is at most `applied`.
-    pub fn take_readable(&mut self, applied: Index) -> Vec<u64> {
+    pub(crate) fn take_readable(&mut self, applied: Index) -> Vec<u64> {
         let mut readable = Vec::new();
         while let Some(first) = self.ready.first_entry()
             && *first.key() <= applied
@@ -98,19 +98,19 @@ impl Reads {
     }
 
     /// Returns the number of pending reads.
-    pub fn pending_count(&self) -> usize {
+    pub(crate) fn pending_count(&self) -> usize {
         self.waiting.len()
             + self.in_flight.len()
             + self.ready.values().map(VecDeque::len).sum::<usize>()
     }
 
     /// Whether a read waits for the store to catch up.
-    pub fn await_store(&self) -> bool {
+    pub(crate) fn await_store(&self) -> bool {
         !self.ready.is_empty()
     }
 
     /// Forgets a read that has timed out. It is among the oldest, so the search is short however many wait.
-    pub fn forget(&mut self, n: u64) {
+    pub(crate) fn forget(&mut self, n: u64) {
         let take = |reads: &mut VecDeque<u64>| {
             reads.iter().position(|other| *other == n).and_then(|at| reads.remove(at)).is_some()
         };

@@ -59,13 +59,14 @@ pub struct Resign {
     left: Ticks,
 }
 
-impl Resign {
+impl Default for Resign {
     /// Creates the state machine for a member that is about to stop.
-    #[must_use]
-    pub const fn new() -> Self {
+    fn default() -> Self {
         Self { left: TIMEOUT }
     }
+}
 
+impl Resign {
     /// Consumes one input; returns what to do.
     pub fn step(&mut self, input: ResignInput) -> ResignStep {
         match input {
@@ -139,7 +140,7 @@ mod tests {
             (ResignInput::Answered(Ok(())), ResignStep::Stop(Resigned::HandedOver)),
             (ResignInput::Tick(Ticks(5)), late),
         ] {
-            let mut resign = Resign::new();
+            let mut resign = Resign::default();
             if step == late {
                 resign.step(ResignInput::Tick(Ticks(TIMEOUT.0 - 5)));
             }

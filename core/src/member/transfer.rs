@@ -12,7 +12,7 @@ use crate::types::NodeId;
 
 /// The desired leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Goal {
+pub(crate) enum Goal {
     /// The given member.
     To(NodeId),
     /// Any member other than this one.
@@ -21,7 +21,7 @@ pub enum Goal {
 
 /// Pending transfer requests, with their request numbers.
 #[derive(Clone, Debug, Default)]
-pub struct Transfers {
+pub(crate) struct Transfers {
     waiting: Vec<(u64, Goal)>,
 }
 
@@ -86,12 +86,12 @@ impl Transfers {
     }
 
     /// Returns the number of pending requests.
-    pub fn pending_count(&self) -> usize {
+    pub(crate) fn pending_count(&self) -> usize {
         self.waiting.len()
     }
 
     /// Forgets a request that has timed out. Returns whether it waited here.
-    pub fn forget(&mut self, n: u64) -> bool {
+    pub(crate) fn forget(&mut self, n: u64) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|(other, _)| *other != n);
         before != self.waiting.len()

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Ticks = Ticks::from_millis(1000);
 
 /// The cluster version, and the releases that the members reported.
 #[derive(Clone, Debug)]
-pub struct Versions {
+pub(crate) struct Versions {
     cluster: ClusterVersion,
     reported: Releases,
     /// The last version entry that this member proposed as leader.
@@ -38,12 +38,12 @@ impl Default for Versions {
 
 impl Versions {
     /// Records the release that `member` reported.
-    pub fn note(&mut self, member: NodeId, release: Option<Release>) {
+    pub(crate) fn note(&mut self, member: NodeId, release: Option<Release>) {
         self.reported.note(member, release);
     }
 
     /// Mirrors applied changes of the cluster version.
-    pub fn on_applied(&mut self, facts: &[Fact]) {
+    pub(crate) fn on_applied(&mut self, facts: &[Fact]) {
         for fact in facts {
             match fact {
                 Fact::Restored => self.cluster = ClusterVersion::FIRST,

@@ -174,27 +174,23 @@ impl Endpoints {
     }
 
     /// Whether `address` is the sticky endpoint.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_current(&self, address: &str) -> bool {
         self.current.as_deref() == Some(address)
     }
 
     /// Records a call that was canceled or timed out before its response.
-    #[doc(hidden)]
     pub fn abandoned(&mut self, address: &str) {
         self.is_suspect |= self.is_current(address) && self.all.len() > 1;
     }
 
     /// Returns when the sticky endpoint needs a check, if it does.
-    #[doc(hidden)]
     #[must_use]
     pub fn check_due_at(&self) -> Option<Ticks> {
         self.is_suspect.then_some(self.next_check)
     }
 
     /// Returns the endpoint to check now, if any. If it does not serve, call [`Self::failed`].
-    #[doc(hidden)]
     pub fn begin_check(&mut self, now: Ticks) -> Option<Arc<str>> {
         if self.check_due_at()? > now {
             return None;

@@ -13,7 +13,7 @@ use crate::store::{Store, Target};
 
 /// The authorization state of one call.
 #[derive(Debug)]
-pub struct Access {
+pub(crate) struct Access {
     /// `None` for the member itself, which has all permissions.
     credentials: Option<Credentials>,
     subject: Subject,
@@ -35,7 +35,7 @@ enum State {
 
 impl Access {
     /// Creates the state for a new call.
-    pub fn new(caller: Caller, auth_enabled: bool) -> Self {
+    pub(crate) fn new(caller: Caller, auth_enabled: bool) -> Self {
         let credentials = match caller {
             Caller::System | Caller::Health => None,
             Caller::Client { credentials, .. } => Some(credentials),
@@ -62,33 +62,33 @@ impl Access {
     }
 
     /// Whether the member itself is the caller.
-    pub fn is_system(&self) -> bool {
+    pub(crate) fn is_system(&self) -> bool {
         self.credentials.is_none()
     }
 
     /// Whether a command or a leadership transfer may go to consensus without a further check.
-    pub fn is_permitted(&self) -> bool {
+    pub(crate) fn is_permitted(&self) -> bool {
         self.is_permitted
     }
 
     /// Whether a read index is needed before the call may be denied.
-    pub fn needs_read_index(&self) -> bool {
+    pub(crate) fn needs_read_index(&self) -> bool {
         self.state == State::NeedsReadIndex
     }
 
     /// Records that the store has applied a read index requested after the call arrived.
-    pub fn confirm(&mut self) {
+    pub(crate) fn confirm(&mut self) {
         self.state = State::Confirmed;
     }
 
     /// Returns the caller's identity, as far as it has been resolved.
-    pub fn subject(&self) -> &Subject {
+    pub(crate) fn subject(&self) -> &Subject {
         &self.subject
     }
 
     /// Checks the caller's permission. `Ok(false)` means that the check must be repeated after a
     /// read index.
-    pub fn permits(
+    pub(crate) fn permits(
         &mut self,
         store: &Store,
         lookup_token: impl FnOnce(&TokenId) -> Option<Login>,

@@ -25,7 +25,7 @@ pub(super) struct LogIn {
 
 impl LogIn {
     /// Extracts the login from a command, if it is one.
-    pub fn of(action: &Action) -> Option<Self> {
+    pub(crate) fn of(action: &Action) -> Option<Self> {
         let Action::Auth(AuthCommand { change: Some(Change::LogIn(log_in)) }) = action else {
             return None;
         };
@@ -34,7 +34,7 @@ impl LogIn {
     }
 
     /// Returns the stage that follows a correct password. A JWT needs no log entry.
-    pub fn into_next_stage(self) -> Stage {
+    pub(crate) fn into_next_stage(self) -> Stage {
         let Self { user, token, revision, header } = self;
         let Some(TokenId(token)) = token else {
             let login = Login { user: user.into(), revision: Some(revision) };

@@ -27,12 +27,12 @@ pub(super) struct Proposal {
 
 impl Proposal {
     /// Wraps a command that stores no value again.
-    pub fn new(action: Action) -> Self {
+    pub(crate) fn new(action: Action) -> Self {
         Self { action, level: FeatureLevel::BASE, kept_bytes: Some(0) }
     }
 
     /// Wraps a command that may have puts with `ignore_value`.
-    pub fn of_puts(action: Action, limits: RequestLimits) -> Self {
+    pub(crate) fn of_puts(action: Action, limits: RequestLimits) -> Self {
         let mut proposal = Self::new(action);
         let keeps_values = kept_bytes(&proposal.action, |_| 1) > 0;
         // An invalid transaction must fail validation, instead of raising an alarm for its size.
@@ -47,22 +47,22 @@ impl Proposal {
     }
 
     /// Whether its size is known.
-    pub fn is_measured(&self) -> bool {
+    pub(crate) fn is_measured(&self) -> bool {
         self.kept_bytes.is_some()
     }
 
     /// Reads the sizes of the values that it stores again.
-    pub fn measure(&mut self, store: &Store) {
+    pub(crate) fn measure(&mut self, store: &Store) {
         self.kept_bytes = Some(kept_bytes(&self.action, |key| store.value_len(key)));
     }
 
     /// Whether it may need a feature level above the base.
-    pub fn may_need_features(&self) -> bool {
+    pub(crate) fn may_need_features(&self) -> bool {
         matches!(&self.action, Action::Txn(txn) if may_repeat_keys(txn))
     }
 
     /// Raises its level to what it needs, if the cluster has reached that or all members support it.
-    pub fn enable_features(
+    pub(crate) fn enable_features(
         &mut self,
         store: &Store,
         reported: &ReportedLevels,
@@ -82,17 +82,17 @@ impl Proposal {
     }
 
     /// Whether the quota and the disks have space for it.
-    pub fn fits(&self, capacity: WriteCapacity) -> bool {
+    pub(crate) fn fits(&self, capacity: WriteCapacity) -> bool {
         capacity.fits(cost(&self.action) + self.kept_bytes.unwrap_or(0))
     }
 
     /// Whether it would keep too many values in memory.
-    pub fn is_too_large(&self) -> bool {
+    pub(crate) fn is_too_large(&self) -> bool {
         self.kept_bytes.is_some_and(|bytes| bytes > MAX_KEPT_BYTES)
     }
 
     /// Estimates the memory that it holds until it completes.
-    pub fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         let kept = self.kept_bytes.unwrap_or(0).min(MAX_KEPT_BYTES) as usize;
         if let Action::Put(put) = &self.action {
             put.key.len() + put.value.len() + kept

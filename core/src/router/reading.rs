@@ -63,7 +63,7 @@ pub(super) enum ReadOp {
 
 impl ReadOp {
     /// Returns the method and target to authorize.
-    pub fn target(&self) -> (Method, Target<'_>) {
+    pub(crate) fn target(&self) -> (Method, Target<'_>) {
         match self {
             Self::Range(range, _) => (Method::Range, Target::Range(range)),
             Self::Stream(range, _) => (Method::RangeStream, Target::Range(range)),
@@ -93,12 +93,12 @@ impl ReadOp {
     }
 
     /// Whether the client has received nothing yet.
-    pub fn can_restart(&self) -> bool {
+    pub(crate) fn can_restart(&self) -> bool {
         !matches!(self, Self::Stream(_, Some(cursor)) if cursor.has_sent())
     }
 
     /// Drops the progress of a read, and the stage that its last step returned.
-    pub fn restart(&mut self, next: Option<Stage>) {
+    pub(crate) fn restart(&mut self, next: Option<Stage>) {
         if let Some(Stage::Send(_, range, _)) = next {
             *self = Self::Stream(range, None);
         } else if let Self::Range(_, cursor) = self {
@@ -111,7 +111,7 @@ impl ReadOp {
     }
 
     /// Estimates the memory that a read of keys or leases needs, given the result of its last step.
-    pub fn needed_memory(&self, next: Option<&Stage>, values: &Values) -> usize {
+    pub(crate) fn needed_memory(&self, next: Option<&Stage>, values: &Values) -> usize {
         match (self, next) {
             (Self::Range(_, Some(cursor)), None) => cursor.expected_memory() + values.memory(),
             (Self::Txn(_, Some(cursor)), None) => cursor.expected_memory() + values.memory(),
@@ -129,7 +129,7 @@ impl ReadOp {
     }
 
     /// Reads one page. Returns the next stage, or `None` if another page follows.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         store: &Store,
         subject: &Subject,

@@ -48,7 +48,7 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    pub fn of(request: Request, limits: RequestLimits) -> Result<Self, RequestError> {
+    pub(crate) fn of(request: Request, limits: RequestLimits) -> Result<Self, RequestError> {
         Ok(match request {
             Request::Range(range) => {
                 check_range(&range)?;
@@ -111,18 +111,18 @@ impl Stage {
     }
 
     /// Returns the stage of a command without puts.
-    pub fn propose(action: Action) -> Self {
+    pub(crate) fn propose(action: Action) -> Self {
         Self::Propose(Proposal::new(action))
     }
 
     /// Moves the stage out, for a transition that consumes it.
-    pub fn take(&mut self) -> Self {
+    pub(crate) fn take(&mut self) -> Self {
         mem::replace(self, Self::Finished)
     }
 
     /// Returns the method and target to authorize, or `None` if this stage does not access the
     /// store.
-    pub fn target(&self) -> Option<(Method, Target<'_>)> {
+    pub(crate) fn target(&self) -> Option<(Method, Target<'_>)> {
         match self {
             Self::Propose(proposal) => command_target(&proposal.action),
             Self::Transfer(_) => Some((Method::MoveLeader, Target::Nothing)),

@@ -130,13 +130,11 @@ impl Admission {
     }
 
     /// Updates what consensus has shown. Call it before each step of a handshake.
-    #[doc(hidden)]
     pub fn set_standing(&mut self, standing: Standing) {
         self.standing = Some(standing);
     }
 
     /// Returns the peers whose process, when this one first accepted them, was not the recorded one.
-    #[doc(hidden)]
     #[must_use]
     pub fn restarted_peers(&self) -> &BTreeSet<NodeId> {
         &self.restarted_peers
@@ -330,7 +328,6 @@ impl Admission {
     }
 
     /// Rejects this directory, because its Raft log contradicts that of `leader`.
-    #[doc(hidden)]
     pub fn on_divergence(&mut self, leader: NodeId) {
         self.reject(Rejection { has_diverged: true, ..Rejection::new(leader, RejectReason::Copy) });
     }

@@ -81,7 +81,6 @@ pub enum Operation {
 
 /// The keyspace of a data directory.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Keyspace {
     /// Its contents.
     pub store: Store,

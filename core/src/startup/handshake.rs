@@ -21,7 +21,6 @@ use crate::wal::Identity;
 
 /// What a member sends in a handshake, as the request or as the response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Hello {
     /// The sender's cluster, and the member that it expects at this address.
     pub to: Identity,
@@ -33,7 +32,6 @@ pub struct Hello {
 
 /// What the sender of a [`Hello`] has recorded about its cluster and the recipient.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Evidence {
     /// The recipient's latest known start.
     pub known: Option<Known>,
@@ -52,7 +50,6 @@ pub struct Evidence {
     /// The members that the sender removed with `--force-new-cluster`.
     pub cut_off: BTreeSet<NodeId>,
     /// Whether the sender serves or leads.
-    #[doc(hidden)]
     pub standing: Standing,
 }
 
@@ -90,7 +87,7 @@ impl Hello {
         let Evidence { known, published, removed, .. } = self.evidence;
         let is_cut_off = self.has_cut_off(other);
         let removed = removed || is_cut_off;
-        let status = Status { promised: true, published, removed, ..Status::default() };
+        let status = Status { promised: true, published, removed };
         let reason = match other.from.check(known, status) {
             Err(RejectReason::Copy) if self.serves_with(other) => return None,
             Err(reason) => reason,

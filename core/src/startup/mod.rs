@@ -74,7 +74,6 @@ pub use report::{ErrorKind, Notice, StartError};
 pub use roster::{Earlier, Introduction, Known, LogLost, RejectReason, Rejection, Roster, Status};
 pub use search::{RunningCluster, Search, SearchStep};
 pub(crate) use standing::PROOF_TIMEOUTS;
-#[doc(hidden)]
 pub use standing::{Leadership, Standing};
 
 /// The random ID that a data directory gets when it is created.

@@ -32,7 +32,6 @@ const MAX_CLAIMS: usize = 8;
 
 /// Why a process must retry its request. Neither side records anything, or uses any evidence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Deferral {
     /// An earlier process with the sender's ID may still run.
     Probing,

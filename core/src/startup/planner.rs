@@ -39,7 +39,6 @@ const FIND_WAL: &str = "set --wal-dir to the original location, or put the WAL b
 
 /// The flags that affect a startup.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Options {
     /// The layout of the WAL.
     pub layout: Layout,
@@ -90,7 +89,6 @@ pub enum Step {
 
 /// The state with which a member starts. All of it is on disk.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Started {
     /// The WAL.
     pub wal: Recovered,
@@ -160,7 +158,6 @@ impl Planner {
 
     /// Decides the next step. `advertised` returns the members of a list that best match the peer
     /// URLs that the flags advertise.
-    #[doc(hidden)]
     pub fn step(
         &mut self,
         dir: &mut impl Directory,

@@ -13,7 +13,6 @@ use crate::wal::Damage;
 
 /// Why a member does not start.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct StartError {
     /// The class of the error.
     pub kind: ErrorKind,
@@ -27,7 +26,6 @@ pub struct StartError {
 
 /// The classes of [`StartError`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ErrorKind {
     /// A file cannot be read.
     Io,
@@ -96,7 +94,6 @@ impl core::error::Error for StartError {}
 
 /// A startup decision that the operator should know about.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub enum Notice {
     /// A new cluster is bootstrapped.
     Bootstrapping,

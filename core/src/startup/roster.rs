@@ -34,7 +34,6 @@ pub struct Roster {
 
 /// The finding that a member must not take part with its data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-#[non_exhaustive]
 pub struct Rejection {
     /// The member that has the evidence.
     pub by: NodeId,
@@ -109,7 +108,6 @@ impl Rejection {
 
     /// Whether the directory's Raft log contradicts the leader's, so that it may have writes that no
     /// other member has.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_diverged(&self) -> bool {
         self.has_diverged

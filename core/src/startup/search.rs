@@ -24,7 +24,6 @@ const MAX_ROUNDS: u32 = 5;
 
 /// A running cluster, as one of its members reports it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RunningCluster {
     /// The cluster ID.
     pub id: ClusterId,

@@ -23,7 +23,6 @@ use crate::types::{NodeId, Term};
 pub(crate) const PROOF_TIMEOUTS: u64 = 4;
 
 /// What consensus has shown about a running process.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
     /// It has not *served* yet: no entry was committed since it started.
@@ -36,9 +35,9 @@ pub struct Standing {
 }
 
 /// A leader's term, and its progress in time.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leadership {
+    /// The term that it leads.
     pub term: Term,
     /// The election timeouts that its consensus has run for.
     pub timeouts: u64,
@@ -67,7 +66,7 @@ pub(super) struct RejectedLeader {
 impl RejectedLeader {
     /// Records that we reject the peer. Returns whether it keeps leading a quorum nevertheless, and
     /// leaves us too few voters to elect another leader.
-    pub fn has_outvoted(&mut self, ours: &Hello, theirs: &Hello) -> bool {
+    pub(crate) fn has_outvoted(&mut self, ours: &Hello, theirs: &Hello) -> bool {
         let (peer, standing) = (theirs.from.member, theirs.evidence.standing);
         let Some(latest) = standing.leadership else { return false };
         match self.first_claim {

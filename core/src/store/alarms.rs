@@ -42,7 +42,7 @@ pub fn alarm_name(kind: i32) -> &'static str {
 
 /// The active alarms.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Alarms(BTreeSet<Alarm>);
+pub(crate) struct Alarms(BTreeSet<Alarm>);
 
 impl Alarm {
     fn message(self) -> AlarmMember {
@@ -56,27 +56,27 @@ impl Alarm {
 
 impl Alarms {
     /// Adds an alarm loaded from the backend.
-    pub fn load(&mut self, alarm: Alarm) {
+    pub(crate) fn load(&mut self, alarm: Alarm) {
         self.0.insert(alarm);
     }
 
     /// Returns the backend rows of all alarms.
-    pub fn rows(&self) -> impl Iterator<Item = Row> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.0.iter().map(|alarm| alarm.row())
     }
 
-    pub fn contains(&self, alarm: Alarm) -> bool {
+    pub(crate) fn contains(&self, alarm: Alarm) -> bool {
         self.0.contains(&alarm)
     }
 
     /// Returns the active alarms of `kind`, or all of them if it is 0.
-    pub fn list(&self, kind: i32) -> Vec<AlarmMember> {
+    pub(crate) fn list(&self, kind: i32) -> Vec<AlarmMember> {
         let alarms = self.0.iter().filter(|alarm| kind == 0 || alarm.kind == kind);
         alarms.map(|alarm| alarm.message()).collect()
     }
 
     /// Returns the error for a command that an active alarm blocks.
-    pub fn rejection(&self, action: &Action) -> Option<RequestError> {
+    pub(crate) fn rejection(&self, action: &Action) -> Option<RequestError> {
         let is_raised = |kind: AlarmType| self.0.iter().any(|alarm| alarm.kind == kind as i32);
         if self.0.is_empty() {
             None

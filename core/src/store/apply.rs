@@ -68,7 +68,7 @@ pub(super) enum Task {
 
 impl Started {
     /// Hashes the new ones among the entry's `rows`, so that its last step does not have to.
-    pub fn hash_rows(&mut self, rows: &[Row]) {
+    pub(crate) fn hash_rows(&mut self, rows: &[Row]) {
         let new = &rows[self.hashes.len()..];
         self.hashes.extend(new.iter().map(|row| self.tally.add_row(row)));
     }

@@ -30,7 +30,7 @@ use crate::types::{NodeId, RequestId};
 
 /// The replicated membership state.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     members: Vec<Member>,
     voters: Configuration,
     /// Voters that are being removed, each with the request that awaits the removal.
@@ -54,37 +54,37 @@ pub enum MemberRole {
 
 impl Cluster {
     /// Returns the members, sorted by ID.
-    pub fn members(&self) -> &[Member] {
+    pub(crate) fn members(&self) -> &[Member] {
         &self.members
     }
 
     /// Returns the member with this ID, if any.
-    pub fn member(&self, id: NodeId) -> Option<&Member> {
+    pub(crate) fn member(&self, id: NodeId) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id.0)
     }
 
     /// Returns the applied Raft configuration.
-    pub fn voters(&self) -> &Configuration {
+    pub(crate) fn voters(&self) -> &Configuration {
         &self.voters
     }
 
     /// Whether a member was removed.
-    pub fn has_removed(&self, id: NodeId) -> bool {
+    pub(crate) fn has_removed(&self, id: NodeId) -> bool {
         self.removed.contains(&id)
     }
 
     /// Whether a member is being removed.
-    pub fn is_leaving(&self, id: NodeId) -> bool {
+    pub(crate) fn is_leaving(&self, id: NodeId) -> bool {
         self.leaving.iter().any(|(leaving, _)| *leaving == id)
     }
 
     /// Whether `request` waits for its member to stop being a voter.
-    pub fn awaits_removal(&self, request: RequestId) -> bool {
+    pub(crate) fn awaits_removal(&self, request: RequestId) -> bool {
         self.leaving.iter().any(|(_, waiting)| *waiting == request)
     }
 
     /// Replaces all members, at bootstrap or for `--force-new-cluster`.
-    pub fn configure(&mut self, mut members: Vec<Member>) {
+    pub(crate) fn configure(&mut self, mut members: Vec<Member>) {
         assert!(!members.is_empty(), "a configuration without members");
         members.sort_by_key(|member| member.id);
         assert!(is_sorted(&members), "a configuration names a member twice");
@@ -95,21 +95,25 @@ impl Cluster {
     }
 
     /// Adds a member, which is not a voter yet.
-    pub fn add(&mut self, member: Member) {
+    pub(crate) fn add(&mut self, member: Member) {
         let index = self.members.partition_point(|each| each.id < member.id);
         self.members.insert(index, member);
         assert!(is_sorted(&self.members), "a member is added twice");
     }
 
     /// Updates a member, and returns it if it exists.
-    pub fn change(&mut self, id: NodeId, change: impl FnOnce(&mut Member)) -> Option<Member> {
+    pub(crate) fn change(
+        &mut self,
+        id: NodeId,
+        change: impl FnOnce(&mut Member),
+    ) -> Option<Member> {
         let member = self.members.iter_mut().find(|member| member.id == id.0)?;
         change(member);
         Some(member.clone())
     }
 
     /// Removes a member. A voter is only marked as leaving until the configuration drops it.
-    pub fn remove(&mut self, id: NodeId, request: RequestId) {
+    pub(crate) fn remove(&mut self, id: NodeId, request: RequestId) {
         if self.voters.counts(id) {
             self.leaving.push((id, request));
         } else {
@@ -119,7 +123,7 @@ impl Cluster {
 
     /// Applies a new Raft configuration. Returns the removals that it completes, with their
     /// requests.
-    pub fn set_voters(&mut self, voters: Configuration) -> Vec<(NodeId, RequestId)> {
+    pub(crate) fn set_voters(&mut self, voters: Configuration) -> Vec<(NodeId, RequestId)> {
         self.voters = voters;
         let voters = &self.voters;
         let gone: Vec<(NodeId, RequestId)> =
@@ -142,7 +146,7 @@ impl Cluster {
 
     /// Records the name and client URLs that a member published (CL-7). Returns whether it is a
     /// member.
-    pub fn publish(&mut self, publish: Publish) -> bool {
+    pub(crate) fn publish(&mut self, publish: Publish) -> bool {
         let update = |member: &mut Member| {
             member.name = publish.name;
             member.client_ur_ls = publish.client_urls;
@@ -151,7 +155,7 @@ impl Cluster {
     }
 
     /// Returns the facts for consensus about all current and removed members.
-    pub fn facts(&self) -> impl Iterator<Item = Fact> + '_ {
+    pub(crate) fn facts(&self) -> impl Iterator<Item = Fact> + '_ {
         let listed = self.members.iter().map(|member| {
             let id = NodeId(member.id);
             Fact::MemberListed(id, self.role_of(id, member))
@@ -170,7 +174,7 @@ impl Cluster {
     }
 
     /// Returns the backend row, or `None` before the first entry.
-    pub fn row(&self) -> Option<Row> {
+    pub(crate) fn row(&self) -> Option<Row> {
         let Self { members, voters, leaving, removed } = self;
         let leaving = leaving.iter().map(|(id, request)| wire::Leaving {
             id: id.0,
@@ -191,7 +195,7 @@ impl Cluster {
     }
 
     /// Decodes the backend row.
-    pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
+    pub(crate) fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
         let table = wire::Configuration::decode(value)
             .map_err(|_| Damage::row(key, "is not an encoded list of members"))?;
         let wire::Configuration { members, voters, leaving, removed } = table;

@@ -69,7 +69,6 @@ impl Store {
     /// Like [`Store::remove_compacted`], but retains the records of slow readers instead of waiting for them,
     /// if the `usable` disk space allows that. Run the spill before the rows go to the image, and
     /// keep calling this while [`Store::retained_bytes`] is not zero.
-    #[doc(hidden)]
     pub fn remove_or_retain_compacted(&mut self, budget: usize, usable: u64) -> (Swept, Spill) {
         let mut spill = self.keyspace.release_retained(budget);
         let retains = usable >= MAX_SPILL_BYTES as u64 && self.keyspace.can_retain();
@@ -78,7 +77,6 @@ impl Store {
 
     /// Returns the size of the removed records that are retained for slow readers. They are not
     /// part of [`Store::size_in_use`].
-    #[doc(hidden)]
     #[must_use]
     pub fn retained_bytes(&self) -> u64 {
         self.keyspace.retained_bytes()

@@ -111,7 +111,7 @@ pub(super) struct Recorder<'a> {
 
 impl Recorder<'_> {
     /// Replaces, adds or deletes a backend row.
-    pub fn replace(&mut self, before: Option<Row>, after: Option<Row>) {
+    pub(crate) fn replace(&mut self, before: Option<Row>, after: Option<Row>) {
         if let Some(row) = &before {
             self.tally.remove_row(row);
         }
@@ -119,7 +119,7 @@ impl Recorder<'_> {
         self.effects.rows.extend(after.or_else(removed));
     }
 
-    pub fn header(&self) -> Option<ResponseHeader> {
+    pub(crate) fn header(&self) -> Option<ResponseHeader> {
         short_header(self.revision)
     }
 }

@@ -51,13 +51,11 @@ impl Held {
     }
 
     /// Reports whether removed records are retained for readers, after each step of removal.
-    #[doc(hidden)]
     pub fn note_retaining(&mut self, is_retaining: bool) {
         self.is_retaining = is_retaining;
     }
 
     /// Whether compacted history occupies disk space because of readers.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_history_pinned(&self) -> bool {
         self.is_blocked() || self.is_retaining

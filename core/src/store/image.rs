@@ -61,7 +61,6 @@ pub struct Batch {
 
 impl Image {
     /// Creates an empty buffer whose batches are full at `full_bytes`.
-    #[doc(hidden)]
     #[must_use]
     pub fn new(full_bytes: usize) -> Self {
         let full_rows = MIN_BATCH_ROWS;

@@ -38,7 +38,7 @@ use crate::types::{Index, LeaseId, Seconds};
 
 /// All leases and their attached keys.
 #[derive(Clone, Debug, Default)]
-pub struct Leases {
+pub(crate) struct Leases {
     table: BTreeMap<LeaseId, Lease>,
     /// The keys that the entry in progress has moved out of `table`. Readers still see them.
     detached: Detached,
@@ -49,7 +49,7 @@ pub struct Leases {
 type Keys = BTreeSet<Box<[u8]>>;
 
 /// The keys that one entry has detached from each lease.
-pub type Detached = BTreeMap<LeaseId, Keys>;
+pub(crate) type Detached = BTreeMap<LeaseId, Keys>;
 
 #[derive(Clone, Debug)]
 struct Lease {
@@ -69,21 +69,21 @@ pub struct Span {
 }
 
 impl Leases {
-    pub fn exists(&self, id: LeaseId) -> bool {
+    pub(crate) fn exists(&self, id: LeaseId) -> bool {
         self.table.contains_key(&id)
     }
 
-    pub fn span(&self, id: LeaseId) -> Option<Span> {
+    pub(crate) fn span(&self, id: LeaseId) -> Option<Span> {
         self.table.get(&id).map(|lease| lease.span)
     }
 
     /// Returns all leases in ID order.
-    pub fn spans(&self) -> impl Iterator<Item = (LeaseId, Span)> {
+    pub(crate) fn spans(&self) -> impl Iterator<Item = (LeaseId, Span)> {
         self.table.iter().map(|(id, lease)| (*id, lease.span))
     }
 
     /// Returns the attached keys in order. An unknown lease has none.
-    pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn keys(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
         let mut remaining = self.remaining_keys(id).peekable();
         let mut detached =
             self.detached.get(&id).into_iter().flatten().map(|key| &**key).peekable();
@@ -94,35 +94,35 @@ impl Leases {
     }
 
     /// Like [`Self::keys`], but without those that the entry in progress has detached.
-    pub fn remaining_keys(&self, id: LeaseId) -> impl DoubleEndedIterator<Item = &[u8]> {
+    pub(crate) fn remaining_keys(&self, id: LeaseId) -> impl DoubleEndedIterator<Item = &[u8]> {
         self.table.get(&id).into_iter().flat_map(|lease| lease.keys.iter().map(|key| &**key))
     }
 
     /// Returns the first attached key at or after `from`.
-    pub fn first_key_from(&self, id: LeaseId, from: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn first_key_from(&self, id: LeaseId, from: &[u8]) -> Option<&[u8]> {
         let sets = iter::once(&self.table.get(&id)?.keys).chain(self.detached.get(&id));
         let bounds = (Bound::Included(from), Bound::Unbounded);
         sets.filter_map(|keys| keys.range::<[u8], _>(bounds).next()).min().map(|key| &**key)
     }
 
     /// Returns the length of [`Self::remaining_keys`].
-    pub fn remaining_count(&self, id: LeaseId) -> usize {
+    pub(crate) fn remaining_count(&self, id: LeaseId) -> usize {
         self.table.get(&id).map_or(0, |lease| lease.keys.len())
     }
 
-    pub fn grant(&mut self, id: LeaseId, span: Span) {
+    pub(crate) fn grant(&mut self, id: LeaseId, span: Span) {
         let before = self.table.insert(id, Lease { span, keys: BTreeSet::new() });
         assert!(before.is_none(), "lease {id} is granted twice");
     }
 
     /// Removes a lease whose keys have been deleted.
-    pub fn revoke(&mut self, id: LeaseId) {
+    pub(crate) fn revoke(&mut self, id: LeaseId) {
         let lease = self.table.remove(&id);
         assert!(lease.is_some_and(|lease| lease.keys.is_empty()), "lease {id} has keys");
     }
 
     /// Records a checkpoint, or resets it with `None`.
-    pub fn set_remaining(&mut self, id: LeaseId, remaining: Option<Seconds>) {
+    pub(crate) fn set_remaining(&mut self, id: LeaseId, remaining: Option<Seconds>) {
         let lease = self.table.get_mut(&id).expect("the lease was looked up");
         assert!(
             remaining.is_none_or(|left| is_valid_remaining(lease.span.ttl, left)),
@@ -133,7 +133,7 @@ impl Leases {
 
     /// Updates the key sets after a write. Call it for every change. The new record's lease must
     /// exist.
-    pub fn on_write(&mut self, written: &Written) {
+    pub(crate) fn on_write(&mut self, written: &Written) {
         if self.table.is_empty() {
             return; // No lease exists, so no key is attached.
         }
@@ -159,7 +159,7 @@ impl Leases {
 
     /// Shows readers the changes of the entry in progress. Returns the detached keys, if any, to be
     /// dropped after the store is released.
-    pub fn commit(&mut self) -> Option<Detached> {
+    pub(crate) fn commit(&mut self) -> Option<Detached> {
         while let Some((key, id)) = self.attaching.pop_first() {
             self.table.get_mut(&id).expect("a put names a lease that exists").keys.insert(key);
         }
@@ -167,13 +167,13 @@ impl Leases {
     }
 
     /// Attaches a key to a lease. Returns whether the lease exists.
-    pub fn attach(&mut self, id: LeaseId, key: &[u8]) -> bool {
+    pub(crate) fn attach(&mut self, id: LeaseId, key: &[u8]) -> bool {
         let lease = self.table.get_mut(&id);
         lease.map(|lease| lease.keys.insert(key.into())).is_some()
     }
 
     /// Returns the backend rows of all leases, in ID order.
-    pub fn rows(&self) -> impl Iterator<Item = Row> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.spans().map(|(id, span)| span.row(id))
     }
 }

@@ -66,7 +66,6 @@ impl<T> LoadQueue<T> {
 
     /// Queues a [repeated](crate::limits::LoadKind) load, which is never retried. Returns whether to
     /// start a thread.
-    #[doc(hidden)]
     pub fn push_repeated(&mut self, load: T) -> bool {
         self.repeated.push_back(load);
         self.threads == 0 && self.add_thread()

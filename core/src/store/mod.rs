@@ -83,7 +83,6 @@ pub use self::mvcc::{
     StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written, blocking,
 };
 pub(crate) use self::mvcc::{KeySpace, Reference, Scope, Selection, sending_memory};
-#[doc(hidden)]
 pub use self::mvcc::{Spill, SpillFile};
 pub use self::omitted::{OmittedPairs, OmittedPrevious};
 pub use self::operation::Operation;

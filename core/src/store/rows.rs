@@ -41,7 +41,7 @@ use crate::types::{Index, LeaseId, LogId, NodeId, Term};
 const LAYOUT: u32 = 2;
 const WORDS: usize = 9;
 /// The encoding of an absent compact revision. Valid ones are at least 0.
-pub const NO_REVISION: i64 = -1;
+pub(crate) const NO_REVISION: i64 = -1;
 
 const POSITION: u8 = b'a';
 const RECORD: u8 = b'k';
@@ -59,7 +59,7 @@ const TOMBSTONE: u8 = b't';
 const PUT_KEY_LEN: usize = 17;
 
 /// The smallest key that a record could have. Only keys of records begin with it.
-pub const FIRST_RECORD: [u8; 1] = [RECORD];
+pub(crate) const FIRST_RECORD: [u8; 1] = [RECORD];
 
 /// A key and its value in the backend. A later row with the same key replaces it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -78,7 +78,7 @@ pub struct Damage {
 
 /// The key of a row, decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RowKey<'a> {
+pub(crate) enum RowKey<'a> {
     /// The position of the table.
     Position,
     /// One revision of one key.
@@ -105,7 +105,7 @@ pub enum RowKey<'a> {
 
 /// The backend's metadata row: the applied index, and the sums that the other rows must match.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Position {
+pub(crate) struct Position {
     /// The level that a member must support to read the table.
     pub feature_level: FeatureLevel,
     /// The last entry whose effects are in the table.
@@ -126,7 +126,7 @@ pub struct Position {
 
 /// Sums over the rows of a table. They do not depend on the order of changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// The number of rows.
     pub rows: u64,
     /// Bytes of keys and values.
@@ -149,7 +149,7 @@ impl Row {
 }
 
 /// Returns the length of a record's row key.
-pub const fn record_key_len(kind: Kind) -> usize {
+pub(crate) const fn record_key_len(kind: Kind) -> usize {
     match kind {
         Kind::Put => PUT_KEY_LEN,
         Kind::Tombstone => PUT_KEY_LEN + 1,
@@ -158,7 +158,7 @@ pub const fn record_key_len(kind: Kind) -> usize {
 
 impl<'a> RowKey<'a> {
     /// Encodes the row key.
-    pub fn encode(self) -> Bytes {
+    pub(crate) fn encode(self) -> Bytes {
         // A full vector becomes `Bytes` without a second allocation.
         let mut key = Vec::with_capacity(PUT_KEY_LEN);
         match self {
@@ -208,7 +208,7 @@ impl<'a> RowKey<'a> {
     }
 
     /// Decodes a row key.
-    pub fn parse(key: &'a [u8]) -> Result<Self, Damage> {
+    pub(crate) fn parse(key: &'a [u8]) -> Result<Self, Damage> {
         let name = |rest: &'a [u8]| {
             let name = str::from_utf8(rest).ok().filter(|name| !name.is_empty());
             name.ok_or_else(|| Damage::row(key, "has no valid name"))
@@ -266,7 +266,7 @@ impl<'a> RowKey<'a> {
 
 impl Position {
     /// Encodes the position row.
-    pub fn encode(&self) -> Row {
+    pub(crate) fn encode(&self) -> Row {
         let words: [u64; WORDS] = [
             (u64::from(self.feature_level.0) << 32) | u64::from(LAYOUT),
             self.applied.index.0,
@@ -284,7 +284,7 @@ impl Position {
     }
 
     /// Decodes and validates the value of a position row.
-    pub fn parse(value: &[u8]) -> Result<Self, Damage> {
+    pub(crate) fn parse(value: &[u8]) -> Result<Self, Damage> {
         let corrupt = |message: &str| Damage::row(&[POSITION], message);
         let short = || corrupt("is not a position of 76 bytes");
         let (words, crc) = value.split_last_chunk::<4>().ok_or_else(short)?;
@@ -326,7 +326,7 @@ impl Position {
 
 impl Tally {
     /// Adds a row, unless it is a deletion. Returns its hash.
-    pub fn add_row(&mut self, row: &Row) -> u64 {
+    pub(crate) fn add_row(&mut self, row: &Row) -> u64 {
         match &row.value {
             Some(value) => self.add(&row.key, value),
             None => hash_of(&row.key, &[]),
@@ -334,21 +334,21 @@ impl Tally {
     }
 
     /// Adds the rows of another tally.
-    pub fn merge(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         self.rows += other.rows;
         self.bytes += other.bytes;
         self.sum = self.sum.wrapping_add(other.sum);
     }
 
     /// Subtracts a row that is replaced or deleted.
-    pub fn remove_row(&mut self, row: &Row) {
+    pub(crate) fn remove_row(&mut self, row: &Row) {
         if let Some(value) = &row.value {
             self.remove(&row.key, value);
         }
     }
 
     /// Adds a new row. Returns its hash.
-    pub fn add(&mut self, key: &[u8], value: &[u8]) -> u64 {
+    pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) -> u64 {
         let hash = hash_of(key, value);
         self.rows += 1;
         self.bytes += weight(key, value);
@@ -357,12 +357,12 @@ impl Tally {
     }
 
     /// Subtracts a row.
-    pub fn remove(&mut self, key: &[u8], value: &[u8]) {
+    pub(crate) fn remove(&mut self, key: &[u8], value: &[u8]) {
         self.remove_hashed(weight(key, value), hash_of(key, value));
     }
 
     /// Subtracts a row by its size and hash.
-    pub fn remove_hashed(&mut self, bytes: u64, hash: u64) {
+    pub(crate) fn remove_hashed(&mut self, bytes: u64, hash: u64) {
         self.rows -= 1;
         self.bytes -= bytes;
         self.sum = self.sum.wrapping_sub(hash);
@@ -374,7 +374,7 @@ fn weight(key: &[u8], value: &[u8]) -> u64 {
 }
 
 /// Returns the hash of a row.
-pub fn hash_of(key: &[u8], value: &[u8]) -> u64 {
+pub(crate) fn hash_of(key: &[u8], value: &[u8]) -> u64 {
     let mut digest = Digest::new(0);
     digest.bytes(key);
     digest.bytes(value);

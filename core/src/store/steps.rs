@@ -28,7 +28,6 @@ use crate::types::RequestId;
 
 /// Applies entries to one store, in steps.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Applier {
     /// The approximate number of keys, or KiB of values, in a step.
     pub budget: usize,
@@ -47,7 +46,6 @@ pub struct Applier {
 
 /// The result of a step. Drop it after releasing the store, because it may be large.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct AppliedStep {
     /// The number of entries that finished.
     pub entries: usize,

@@ -39,7 +39,7 @@ use crate::request::txn_level;
 
 /// A transaction in progress.
 #[derive(Debug)]
-pub struct Txn {
+pub(crate) struct Txn {
     level: FeatureLevel,
     is_checked: bool,
     branch: Branch,
@@ -76,7 +76,7 @@ struct Range {
 }
 
 impl Txn {
-    pub fn new(request: TxnRequest) -> Self {
+    pub(crate) fn new(request: TxnRequest) -> Self {
         let level = txn_level(&request).expect("a malformed transaction is not proposed");
         Self { level, is_checked: false, branch: Branch { request, ..Branch::default() } }
     }

@@ -15,11 +15,11 @@ use crate::version::{ClusterVersion, Release, Running};
 
 /// The cluster version, or `None` before the first version entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Version(Option<ClusterVersion>);
+pub(crate) struct Version(Option<ClusterVersion>);
 
 impl Version {
     /// Returns the backend row, if there is one.
-    pub fn row(self) -> Option<Row> {
+    pub(crate) fn row(self) -> Option<Row> {
         let ClusterVersion { release, target } = self.0?;
         let value =
             wire::ClusterVersion { release: Some(release.into()), target: target.map(Into::into) };
@@ -27,7 +27,7 @@ impl Version {
     }
 
     /// Decodes the backend row.
-    pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
+    pub(crate) fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
         let corrupt = || Damage::row(key, "is not a valid version");
         let row = wire::ClusterVersion::decode(value).map_err(|_| corrupt())?;
         let wire::ClusterVersion { release, target } = row;
@@ -37,15 +37,15 @@ impl Version {
         if same { Ok(version) } else { Err(corrupt()) }
     }
 
-    pub fn current(self) -> ClusterVersion {
+    pub(crate) fn current(self) -> ClusterVersion {
         self.0.unwrap_or(ClusterVersion::FIRST)
     }
 
-    pub fn is_set(self) -> bool {
+    pub(crate) fn is_set(self) -> bool {
         self.0.is_some()
     }
 
-    pub fn downgrade_response(self, header: Option<ResponseHeader>) -> DowngradeResponse {
+    pub(crate) fn downgrade_response(self, header: Option<ResponseHeader>) -> DowngradeResponse {
         DowngradeResponse { header, version: self.current().release.to_string() }
     }
 

@@ -28,11 +28,11 @@ use crate::feature::FeatureLevel;
 use crate::types::LeaseId;
 
 /// The memory that a key-value takes in a response, besides its bytes.
-pub const KV_OVERHEAD: usize = 100;
+pub(crate) const KV_OVERHEAD: usize = 100;
 
 /// Changes keys, and keeps their leases consistent with them. It also executes transactions
 /// (`txn.rs`) and lease revocations (`lease/apply.rs`).
-pub struct Writer<'a> {
+pub(crate) struct Writer<'a> {
     pub space: &'a mut KeySpace,
     pub leases: &'a mut Leases,
     pub tally: &'a mut Tally,
@@ -40,7 +40,7 @@ pub struct Writer<'a> {
 }
 
 /// The resources of one step of one entry.
-pub struct Context<'a> {
+pub(crate) struct Context<'a> {
     /// The keys, or KiB of values, that the step may still process.
     pub budget: usize,
     pub values: &'a mut Values,
@@ -50,7 +50,7 @@ pub struct Context<'a> {
 
 /// What one entry may still read for its client and for the watchers.
 #[derive(Debug)]
-pub struct Allowance {
+pub(crate) struct Allowance {
     /// Whether the response includes the results of ranges, and previous key-values.
     pub reads_ranges: bool,
     pub reads_previous: bool,
@@ -69,7 +69,7 @@ pub struct Allowance {
 
 /// A range delete in progress.
 #[derive(Debug)]
-pub struct Delete {
+pub(crate) struct Delete {
     request: DeleteRangeRequest,
     next: Option<Vec<u8>>,
     deleted: usize,
@@ -77,7 +77,7 @@ pub struct Delete {
 }
 
 /// The next keys to delete.
-pub struct DeleteBatch {
+pub(crate) struct DeleteBatch {
     live: Vec<Revision>,
     cost: usize,
     /// The first key that did not fit into the budget.
@@ -85,14 +85,14 @@ pub struct DeleteBatch {
 }
 
 impl Context<'_> {
-    pub fn has_budget(&self) -> Poll<()> {
+    pub(crate) fn has_budget(&self) -> Poll<()> {
         if self.budget > 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
 impl Allowance {
     /// Adds `bytes` to the response. Returns whether they fit.
-    pub fn charge(&mut self, bytes: usize) -> bool {
+    pub(crate) fn charge(&mut self, bytes: usize) -> bool {
         self.response = self.response.and_then(|left| left.checked_sub(bytes));
         if self.response.is_none() {
             (self.reads_ranges, self.reads_previous) = (false, false);
@@ -116,7 +116,7 @@ impl Allowance {
     }
 
     /// Takes the key-values of a range, unless the response holds them.
-    pub fn omit_if_large(&mut self, pairs: &mut Pairs) {
+    pub(crate) fn omit_if_large(&mut self, pairs: &mut Pairs) {
         match self.inline_response.checked_sub(pairs.bytes()) {
             Some(left) if !pairs.has_deferred() => self.inline_response = left,
             Some(_) | None => *self.omitted_pairs.current() = mem::take(pairs),
@@ -142,7 +142,7 @@ fn take(left: &mut usize, record: Reference) -> bool {
 }
 
 impl Delete {
-    pub fn new(request: DeleteRangeRequest) -> Self {
+    pub(crate) fn new(request: DeleteRangeRequest) -> Self {
         assert!(!request.key.is_empty(), "a command with an empty key is not proposed");
         Self { request, next: None, deleted: 0, previous: Vec::new() }
     }
@@ -151,7 +151,10 @@ impl Delete {
 impl DeleteBatch {
     /// Takes the `latest` records of keys, up to the budget. A key that does not exist gets no
     /// tombstone (KV-5).
-    pub fn of<'a>(latest: impl Iterator<Item = (Revision, &'a Stored)>, cx: &Context<'_>) -> Self {
+    pub(crate) fn of<'a>(
+        latest: impl Iterator<Item = (Revision, &'a Stored)>,
+        cx: &Context<'_>,
+    ) -> Self {
         let mut batch = Self { live: Vec::new(), cost: 0, next: None };
         for (at, stored) in latest {
             if batch.cost >= cx.budget.min(MAX_LOAD_COST) {

@@ -41,7 +41,7 @@ use crate::api::etcdserverpb::WatchResponse;
 
 /// The progress of a sweep.
 #[derive(Clone, Copy, Debug)]
-pub struct Sweep {
+pub(crate) struct Sweep {
     /// The next watcher to serve is the first one at or after this.
     cursor: (i64, WatcherId),
     /// The next revision of the swept watchers, if there are any.

@@ -30,13 +30,13 @@ const EVENT: u8 = 0x5a;
 /// The fields of `Event`: `type` (omitted for a put, whose value is zero), `kv` and `prev_kv`.
 const DELETE: [u8; 2] = [0x08, 0x01];
 const KV: u8 = 0x12;
-pub const PREV_KV: u8 = 0x1a;
+pub(crate) const PREV_KV: u8 = 0x1a;
 /// Fields of `KeyValue`.
 const KEY: u8 = 0x0a;
 const MOD_REVISION: u8 = 0x18;
 
 /// Ordered changes, with a cache of their encoded events.
-pub struct Batch<'a> {
+pub(crate) struct Batch<'a> {
     changes: &'a [Written],
     omitted: OmittedPrevious,
     without_previous: Vec<Option<Bytes>>,
@@ -44,14 +44,14 @@ pub struct Batch<'a> {
 }
 
 /// Events for one message.
-pub struct Chunk {
+pub(crate) struct Chunk {
     /// The revision of the first event.
     pub first: i64,
     pub events: Events,
 }
 
 /// Caches the chunks of one batch for one interest, by start revision and filter.
-pub struct ChunkCache<'a> {
+pub(crate) struct ChunkCache<'a> {
     hits: &'a [usize],
     /// The size in bytes at which a chunk ends at the next revision boundary.
     limit: usize,
@@ -59,7 +59,7 @@ pub struct ChunkCache<'a> {
 }
 
 impl<'a> Batch<'a> {
-    pub fn new(changes: &'a [Written], omitted: OmittedPrevious) -> Self {
+    pub(crate) fn new(changes: &'a [Written], omitted: OmittedPrevious) -> Self {
         let none = vec![None; changes.len()];
         Self { changes, omitted, without_previous: none.clone(), with_previous: none }
     }
@@ -83,19 +83,19 @@ impl<'a> Batch<'a> {
     }
 
     /// Protects all omitted values.
-    pub fn pin(&self) -> Option<Pin> {
+    pub(crate) fn pin(&self) -> Option<Pin> {
         self.omitted.pin()
     }
 }
 
 impl<'a> ChunkCache<'a> {
-    pub fn new(hits: &'a [usize], limit: usize) -> Self {
+    pub(crate) fn new(hits: &'a [usize], limit: usize) -> Self {
         Self { hits, limit, cached: Vec::new() }
     }
 
     /// Returns the chunks that match `filter` from revision `from` on. On a cache miss, builds them
     /// only if `is_needed` returns true.
-    pub fn chunks(
+    pub(crate) fn chunks(
         &mut self,
         batch: &mut Batch<'_>,
         (from, filter): (i64, Filter),
@@ -113,7 +113,7 @@ impl<'a> ChunkCache<'a> {
     }
 
     /// Returns the revision of the first matching event, without encoding anything.
-    pub fn first(&self, batch: &Batch<'_>, from: i64, filter: Filter) -> Option<i64> {
+    pub(crate) fn first(&self, batch: &Batch<'_>, from: i64, filter: Filter) -> Option<i64> {
         self.matching(batch.changes, from, filter).next().map(|at| batch.changes[at].at.main)
     }
 

@@ -10,7 +10,6 @@ use crate::store::{Events, OmittedPrevious, Revision, Selection, Store, Values};
 
 /// The result of one attempt at a fetch.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Fetched {
     /// The input for the hub.
     Ready(WatchInput),

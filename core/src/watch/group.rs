@@ -16,7 +16,7 @@ use super::{Hub, StreamId, WatchId, WatcherId};
 
 /// One watcher.
 #[derive(Debug)]
-pub struct Watcher {
+pub(crate) struct Watcher {
     pub stream: StreamId,
     /// The client-visible ID, unique within the stream.
     pub watch_id: WatchId,
@@ -36,7 +36,7 @@ pub struct Watcher {
 
 /// The group of a watcher, with the next revision that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Group {
+pub(crate) enum Group {
     /// Gets each batch as it is published.
     Synced(InterestId),
     /// Waits until its first revision is published.
@@ -51,7 +51,7 @@ pub enum Group {
 
 impl Watcher {
     /// Creates a watcher that is not in a group yet.
-    pub fn new(stream: StreamId, watch_id: WatchId, request: CreateRequest) -> Self {
+    pub(crate) fn new(stream: StreamId, watch_id: WatchId, request: CreateRequest) -> Self {
         let CreateRequest { keys, filter, start, fragment, progress, .. } = request;
         Self {
             stream,
@@ -68,11 +68,11 @@ impl Watcher {
 
     /// Whether the start revision is published. Until then, a progress notification would report a
     /// revision that the client did not request (WA-15, WA-16).
-    pub fn has_started(&self, published: i64) -> bool {
+    pub(crate) fn has_started(&self, published: i64) -> bool {
         self.start.is_none_or(|start| start <= published)
     }
 
-    pub fn group(&self) -> Group {
+    pub(crate) fn group(&self) -> Group {
         self.group.expect("a watcher is in a group")
     }
 }

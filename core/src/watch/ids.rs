@@ -20,7 +20,7 @@ const MAX_SKIPPED_ID: i64 = i64::MAX / 2;
 
 /// A watch ID allocator.
 #[derive(Debug, Default)]
-pub struct Ids {
+pub(crate) struct Ids {
     /// The lowest ID that may be free.
     next: i64,
     /// The inclusive range of server-canceled IDs that is still to be skipped.
@@ -29,7 +29,7 @@ pub struct Ids {
 
 impl Ids {
     /// Returns the ID for a new watcher: the requested one, or the next free one.
-    pub fn allocate(
+    pub(crate) fn allocate(
         &mut self,
         requested: Option<WatchId>,
         is_taken: impl Fn(WatchId) -> bool,
@@ -49,7 +49,7 @@ impl Ids {
     }
 
     /// Records that the server canceled a watcher on its own initiative.
-    pub fn record_canceled(&mut self, WatchId(id): WatchId) {
+    pub(crate) fn record_canceled(&mut self, WatchId(id): WatchId) {
         if (self.next..MAX_SKIPPED_ID).contains(&id) {
             let (lowest, highest) = self.canceled.unwrap_or((id, id));
             self.canceled = Some((lowest.min(id), highest.max(id)));

@@ -20,11 +20,11 @@ use super::request::Keys;
 
 /// Identifies an interest within one index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct InterestId(pub u64);
+pub(crate) struct InterestId(pub u64);
 
 /// Watchers by their keys.
 #[derive(Debug, Default)]
-pub struct Index {
+pub(crate) struct Index {
     exact: BTreeMap<Arc<[u8]>, InterestId>,
     intervals: Intervals,
     interests: BTreeMap<InterestId, Interest>,
@@ -39,7 +39,7 @@ struct Interest {
 }
 
 /// An interest that matches some keys of a batch.
-pub struct Hit {
+pub(crate) struct Hit {
     /// The positions of the matching keys, in ascending order.
     pub positions: Vec<usize>,
     /// The interest's watchers, oldest first.
@@ -47,7 +47,7 @@ pub struct Hit {
 }
 
 impl Index {
-    pub fn insert(&mut self, keys: &Keys, watcher: WatcherId) -> InterestId {
+    pub(crate) fn insert(&mut self, keys: &Keys, watcher: WatcherId) -> InterestId {
         let id = self.interest(keys).unwrap_or_else(|| self.add_interest(keys));
         let interest = self.interests.get_mut(&id).expect("the interest is known");
         let fresh = interest.members.insert(watcher);
@@ -56,7 +56,7 @@ impl Index {
         id
     }
 
-    pub fn interest(&self, keys: &Keys) -> Option<InterestId> {
+    pub(crate) fn interest(&self, keys: &Keys) -> Option<InterestId> {
         match keys {
             Keys::One(key) => self.exact.get(key).copied(),
             Keys::Interval(interval) => self.intervals.get(interval),
@@ -64,7 +64,7 @@ impl Index {
     }
 
     /// Removes a watcher. Returns whether it was there.
-    pub fn remove(&mut self, id: InterestId, watcher: WatcherId) -> bool {
+    pub(crate) fn remove(&mut self, id: InterestId, watcher: WatcherId) -> bool {
         let interest = self.interests.get_mut(&id).expect("the interest is known");
         let removed = interest.members.remove(&watcher);
         self.watchers -= usize::from(removed);
@@ -81,21 +81,21 @@ impl Index {
     }
 
     /// Returns the number of watchers.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.watchers
     }
 
-    pub fn all(&self) -> impl Iterator<Item = WatcherId> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = WatcherId> {
         self.interests.values().flat_map(|interest| &interest.members).copied()
     }
 
     /// Whether any watcher covers `key`.
-    pub fn covers(&self, key: &[u8]) -> bool {
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
         self.exact.contains_key(key) || self.intervals.covers(key)
     }
 
     /// Returns the interests that match any of `keys`.
-    pub fn hits<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Hit> {
+    pub(crate) fn hits<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Hit> {
         if self.interests.is_empty() {
             return Vec::new();
         }

@@ -44,7 +44,7 @@ pub struct Interval {
 
 /// A set of intervals, each with its interest.
 #[derive(Debug, Default)]
-pub struct Intervals {
+pub(crate) struct Intervals {
     root: Link,
 }
 
@@ -62,7 +62,7 @@ struct Node {
 
 impl Intervals {
     /// Adds an interval, which must not be present.
-    pub fn insert(&mut self, interval: Interval, interest: InterestId) {
+    pub(crate) fn insert(&mut self, interval: Interval, interest: InterestId) {
         let priority = pseudo_random(interest.0);
         let max_end = interval.end.clone();
         let node = Node { interval, interest, priority, max_end, left: None, right: None };
@@ -70,11 +70,11 @@ impl Intervals {
     }
 
     /// Removes an interval, which must be present.
-    pub fn remove(&mut self, interval: &Interval) {
+    pub(crate) fn remove(&mut self, interval: &Interval) {
         self.root = remove(self.root.take(), interval);
     }
 
-    pub fn get(&self, interval: &Interval) -> Option<InterestId> {
+    pub(crate) fn get(&self, interval: &Interval) -> Option<InterestId> {
         let mut link = &self.root;
         while let Some(node) = link {
             if *interval == node.interval {
@@ -86,12 +86,12 @@ impl Intervals {
     }
 
     /// Calls `each` for every interval that contains the key, in their order.
-    pub fn containing(&self, key: &[u8], each: &mut impl FnMut(InterestId)) {
+    pub(crate) fn containing(&self, key: &[u8], each: &mut impl FnMut(InterestId)) {
         visit(self.root.as_deref(), key, each);
     }
 
     /// Whether any interval contains the key.
-    pub fn covers(&self, key: &[u8]) -> bool {
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
         let mut link = self.root.as_deref();
         while let Some(node) = link {
             let left = node.left.as_deref();

@@ -89,7 +89,7 @@ impl Events {
 }
 
 impl EncodedEvent {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes.len() + self.omitted.map_or(0, Reference::field_len)
     }
 }

@@ -19,7 +19,7 @@ use crate::types::Ticks;
 
 /// One stream.
 #[derive(Debug, Default)]
-pub struct Stream {
+pub(crate) struct Stream {
     /// The watchers, by the ID that the client knows.
     pub watchers: BTreeMap<WatchId, WatcherId>,
     ids: Ids,
@@ -46,55 +46,58 @@ pub struct Stream {
 }
 
 impl Stream {
-    pub fn new(needs_leader: bool, subject: Subject) -> Self {
+    pub(crate) fn new(needs_leader: bool, subject: Subject) -> Self {
         Self { needs_leader, subject, ..Self::default() }
     }
 
     /// Returns the ID for a new watcher: the requested one, or the next free one.
-    pub fn allocate_id(&mut self, requested: Option<WatchId>) -> Result<WatchId, WatchRejection> {
+    pub(crate) fn allocate_id(
+        &mut self,
+        requested: Option<WatchId>,
+    ) -> Result<WatchId, WatchRejection> {
         self.ids.allocate(requested, |id| self.watchers.contains_key(&id))
     }
 
     /// Removes a watcher that the server canceled.
-    pub fn remove_canceled(&mut self, watch_id: WatchId) {
+    pub(crate) fn remove_canceled(&mut self, watch_id: WatchId) {
         self.watchers.remove(&watch_id);
         self.ids.record_canceled(watch_id);
     }
 
     /// Counts a request, and returns how many have arrived since the stream became full.
-    pub fn count_request(&mut self, limit: usize) -> usize {
+    pub(crate) fn count_request(&mut self, limit: usize) -> usize {
         self.requests = if self.is_full(limit) { self.requests + 1 } else { 0 };
         self.requests
     }
 
     /// Accounts for a queued message.
-    pub fn send(&mut self, bytes: usize) {
+    pub(crate) fn send(&mut self, bytes: usize) {
         self.queued += bytes;
         self.last_message = bytes;
     }
 
     /// Accounts for bytes that the client has read.
-    pub fn drain(&mut self, bytes: usize) {
+    pub(crate) fn drain(&mut self, bytes: usize) {
         let left = self.queued.checked_sub(bytes);
         self.queued = left.expect("a client reads no more than it was sent");
     }
 
     /// Whether events must wait.
-    pub fn is_full(&self, limit: usize) -> bool {
+    pub(crate) fn is_full(&self, limit: usize) -> bool {
         self.queued >= limit
     }
 
     /// Whether lagging watchers may resume.
-    pub fn has_capacity(&self, limit: usize) -> bool {
+    pub(crate) fn has_capacity(&self, limit: usize) -> bool {
         self.queued <= limit / 2
     }
 
     /// Estimates how many more messages fit, from the size of the last one.
-    pub fn messages_until_full(&self, limit: usize) -> usize {
+    pub(crate) fn messages_until_full(&self, limit: usize) -> usize {
         limit.saturating_sub(self.queued).div_ceil(self.last_message.max(1))
     }
 
-    pub fn queued(&self) -> usize {
+    pub(crate) fn queued(&self) -> usize {
         self.queued
     }
 }

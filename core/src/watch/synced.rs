@@ -109,12 +109,12 @@ impl Hub {
     }
 }
 
-pub fn keys(changes: &[Written]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn keys(changes: &[Written]) -> impl Iterator<Item = &[u8]> {
     changes.iter().map(|change| Record::key(&change.record))
 }
 
 /// Checks that a batch has all changes of the revisions from `first` to `last`, in order.
-pub fn check_batch(
+pub(crate) fn check_batch(
     changes: impl DoubleEndedIterator<Item = Revision> + Clone,
     first: i64,
     last: i64,

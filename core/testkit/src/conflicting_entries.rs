@@ -20,7 +20,7 @@ const CASES: [[&[u64]; 3]; 5] = [
 ];
 const LEADER_TERM: Term = Term(4);
 
-pub fn world(seed: u64) {
+pub(crate) fn world(seed: u64) {
     for [before, sent, expected] in CASES {
         narrate!("{NEW_RUN}the entries of n1 have the terms {before:?}");
         let mut state = InitialState::new(Membership::new((1..=3).map(NodeId)));

@@ -13,7 +13,7 @@ use crate::narration::NEW_RUN;
 const OUTDATED: LogId = LogId { index: Index(0), term: Term(0) };
 const CURRENT: LogId = LogId { index: Index(1), term: Term(1) };
 
-pub fn world(seed: u64) {
+pub(crate) fn world(seed: u64) {
     let mut config = Config::new(NodeId(1), seed);
     (config.election_timeout, config.elections.pre_vote) = (Ticks(100), false);
     let mut state = InitialState::new(Membership::new((1..=3).map(NodeId)));

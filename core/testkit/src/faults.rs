@@ -1,6 +1,7 @@
 //! Fault injection for the `raft/` and `requests/` tests: stalled threads, and lost, delayed or
 //! duplicated messages.
 
+#[expect(dead_code, reason = "only the harness partitions single links")]
 #[path = "../../raft-harness/src/faults/model.rs"]
 mod model;
 
@@ -8,11 +9,11 @@ use quorate_core::raft::Envelope;
 use quorate_core::random::Random;
 use quorate_core::types::NodeId;
 
-pub use self::model::{PARTS, Part, Stalls, Wire, one_in};
+pub(crate) use self::model::{PARTS, Part, Stalls, Wire, one_in};
 
 impl Stalls {
     /// Stalls a single component.
-    pub fn of(at: usize, part: Part) -> Self {
+    pub(crate) fn of(at: usize, part: Part) -> Self {
         Self([(at, part)].into())
     }
 }

@@ -20,11 +20,10 @@ pub mod backup;
 pub mod bootstrap;
 mod conflicting_entries;
 pub mod corruption_check;
-#[doc(hidden)]
 pub mod difference;
 pub mod discovery;
 mod election_timer;
-pub mod faults;
+mod faults;
 pub mod footprint;
 pub mod keep_alive;
 pub mod large_requests;

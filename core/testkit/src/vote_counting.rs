@@ -6,7 +6,7 @@ use quorate_raft::{Config, Envelope, InitialState, Membership, Message, NodeId, 
 
 use crate::narration::NEW_RUN;
 
-pub fn world(seed: u64) {
+pub(crate) fn world(seed: u64) {
     let ids = |numbers: &[u64]| Vec::from_iter(numbers.iter().copied().map(NodeId));
     narrate!("{NEW_RUN}the voters are n1 to n5");
     election(seed, Membership::new(ids(&[1, 2, 3, 4, 5])), &[2, 2, 3]);

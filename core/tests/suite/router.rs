@@ -36,7 +36,7 @@ const READY: MemberState = MemberState {
     learner: false,
     versions: Ok(()),
 };
-pub const LIMITS: Limits =
+pub(crate) const LIMITS: Limits =
     Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 
 fn id(n: u64) -> RequestId {

@@ -333,7 +333,7 @@ prop_compose! {
 }
 
 /// A server-side fact.
-pub fn fact() -> impl Strategy<Value = Record> {
+pub(crate) fn fact() -> impl Strategy<Value = Record> {
     let revision = || number().prop_map(Revision);
     let end = (lease_id(), any::<u64>(), proptest::option::of(revision()))
         .prop_map(|(lease, at, revision)| LeaseEnd { lease, at: Micros(at), revision });
@@ -354,7 +354,7 @@ pub fn fact() -> impl Strategy<Value = Record> {
 }
 
 /// A well-formed history, which is rarely legal.
-pub fn any_history() -> impl Strategy<Value = History> {
+pub(crate) fn any_history() -> impl Strategy<Value = History> {
     let operations = proptest::collection::vec(operation(), 0..6);
     let watches = proptest::collection::vec(watch(), 0..4);
     let facts = proptest::collection::vec(fact(), 0..4);

@@ -23,28 +23,28 @@ use quorate_checks::linearizable::guided::Passes;
 use quorate_checks::linearizable::{Budget, Fault, Flaw, OrderFault, Verdict, guided, wgl};
 
 /// An operation that has no outcome yet.
-pub struct OperationBuilder {
+pub(crate) struct OperationBuilder {
     number: u64,
     client: u64,
     times: Range<u64>,
     request: Request,
 }
 
-pub fn put(number: u64, times: Range<u64>, key: &str, value: &str) -> OperationBuilder {
+pub(crate) fn put(number: u64, times: Range<u64>, key: &str, value: &str) -> OperationBuilder {
     let (key, value) = (ByteString::from(key), ByteString::from(value));
     draft(number, times, Request::Put(PutRequest { key, value, ..PutRequest::default() }))
 }
 
-pub fn get(number: u64, times: Range<u64>, key: &str) -> OperationBuilder {
+pub(crate) fn get(number: u64, times: Range<u64>, key: &str) -> OperationBuilder {
     range(number, times, key, "")
 }
 
-pub fn range(number: u64, times: Range<u64>, key: &str, end: &str) -> OperationBuilder {
+pub(crate) fn range(number: u64, times: Range<u64>, key: &str, end: &str) -> OperationBuilder {
     let (key, range_end) = (ByteString::from(key), ByteString::from(end));
     draft(number, times, Request::Range(RangeRequest { key, range_end, ..Default::default() }))
 }
 
-pub fn delete(number: u64, times: Range<u64>, key: &str, end: &str) -> OperationBuilder {
+pub(crate) fn delete(number: u64, times: Range<u64>, key: &str, end: &str) -> OperationBuilder {
     let (key, range_end) = (ByteString::from(key), ByteString::from(end));
     let request = DeleteRangeRequest { key, range_end, prev_kv: false };
     draft(number, times, Request::DeleteRange(request))
@@ -54,7 +54,7 @@ fn draft(number: u64, times: Range<u64>, request: Request) -> OperationBuilder {
     OperationBuilder { number, client: number, times, request }
 }
 
-pub fn txn_puts(number: u64, times: Range<u64>, puts: &[(&str, &str)]) -> OperationBuilder {
+pub(crate) fn txn_puts(number: u64, times: Range<u64>, puts: &[(&str, &str)]) -> OperationBuilder {
     let put = |(key, value): &(&str, &str)| {
         let (key, value) = (ByteString::from(*key), ByteString::from(*value));
         TxnOperation::Put(PutRequest { key, value, ..PutRequest::default() })
@@ -63,19 +63,19 @@ pub fn txn_puts(number: u64, times: Range<u64>, puts: &[(&str, &str)]) -> Operat
     draft(number, times, Request::Txn(TxnRequest { success, ..TxnRequest::default() }))
 }
 
-pub fn compact(number: u64, times: Range<u64>, revision: i64) -> OperationBuilder {
+pub(crate) fn compact(number: u64, times: Range<u64>, revision: i64) -> OperationBuilder {
     let revision = Revision(revision);
     draft(number, times, Request::Compact(CompactRequest { revision, physical: false }))
 }
 
-pub fn request(number: u64, times: Range<u64>, request: Request) -> OperationBuilder {
+pub(crate) fn request(number: u64, times: Range<u64>, request: Request) -> OperationBuilder {
     draft(number, times, request)
 }
 
 /// Builds a watch whose messages arrive 1 us apart, starting at 100 us.
-pub struct WatchBuilder(Watch);
+pub(crate) struct WatchBuilder(Watch);
 
-pub fn watching(number: u64, key: &str, end: &str) -> WatchBuilder {
+pub(crate) fn watching(number: u64, key: &str, end: &str) -> WatchBuilder {
     let (key, range_end) = (ByteString::from(key), ByteString::from(end));
     WatchBuilder(Watch {
         number: WatchNumber(number),
@@ -100,36 +100,36 @@ pub fn watching(number: u64, key: &str, end: &str) -> WatchBuilder {
 }
 
 impl WatchBuilder {
-    pub fn watch(self) -> Watch {
+    pub(crate) fn watch(self) -> Watch {
         self.0
     }
 
-    pub fn from(mut self, start: i64) -> Self {
+    pub(crate) fn from(mut self, start: i64) -> Self {
         self.0.request.start_revision = Some(Revision(start));
         self
     }
 
-    pub fn created_at(mut self, revision: i64) -> Self {
+    pub(crate) fn created_at(mut self, revision: i64) -> Self {
         self.0.messages[0].revision = Revision(revision);
         self
     }
 
-    pub fn at(mut self, at: u64) -> Self {
+    pub(crate) fn at(mut self, at: u64) -> Self {
         self.0.messages[0].at = Micros(at);
         self
     }
 
-    pub fn no_delete(mut self) -> Self {
+    pub(crate) fn no_delete(mut self) -> Self {
         self.0.request.no_delete = true;
         self
     }
 
-    pub fn prev(mut self) -> Self {
+    pub(crate) fn prev(mut self) -> Self {
         self.0.request.prev_kv = true;
         self
     }
 
-    pub fn allow_fragments(mut self) -> Self {
+    pub(crate) fn allow_fragments(mut self) -> Self {
         self.0.request.fragment = true;
         self
     }
@@ -151,26 +151,26 @@ impl WatchBuilder {
         self
     }
 
-    pub fn receives(self, revision: i64, events: &[WatchEvent]) -> Self {
+    pub(crate) fn receives(self, revision: i64, events: &[WatchEvent]) -> Self {
         self.message(revision, |message| message.events = events.to_vec())
     }
 
-    pub fn fragment(self, revision: i64, events: &[WatchEvent]) -> Self {
+    pub(crate) fn fragment(self, revision: i64, events: &[WatchEvent]) -> Self {
         self.message(revision, |message| {
             message.events = events.to_vec();
             message.fragment = true;
         })
     }
 
-    pub fn progress(self, revision: i64) -> Self {
+    pub(crate) fn progress(self, revision: i64) -> Self {
         self.message(revision, |_| {})
     }
 
-    pub fn cancels(self, revision: i64) -> Self {
+    pub(crate) fn cancels(self, revision: i64) -> Self {
         self.message(revision, |message| message.canceled = true)
     }
 
-    pub fn compacted(self, compact_revision: i64) -> Self {
+    pub(crate) fn compacted(self, compact_revision: i64) -> Self {
         self.message(0, |message| {
             message.canceled = true;
             message.compact_revision = Some(Revision(compact_revision));
@@ -178,7 +178,7 @@ impl WatchBuilder {
     }
 }
 
-pub fn kv(key: &str, value: &str, create: i64, modified: i64, version: i64) -> KeyValue {
+pub(crate) fn kv(key: &str, value: &str, create: i64, modified: i64, version: i64) -> KeyValue {
     KeyValue {
         key: ByteString::from(key),
         value: ByteString::from(value),
@@ -190,7 +190,7 @@ pub fn kv(key: &str, value: &str, create: i64, modified: i64, version: i64) -> K
 }
 
 impl OperationBuilder {
-    pub fn by(self, client: u64) -> Self {
+    pub(crate) fn by(self, client: u64) -> Self {
         Self { client, ..self }
     }
 
@@ -202,28 +202,28 @@ impl OperationBuilder {
         self
     }
 
-    pub fn limit(self, limit: u64) -> Self {
+    pub(crate) fn limit(self, limit: u64) -> Self {
         self.change(|range| range.limit = NonZeroU64::new(limit))
     }
 
-    pub fn at(self, revision: i64) -> Self {
+    pub(crate) fn at(self, revision: i64) -> Self {
         self.change(|range| range.revision = Some(Revision(revision)))
     }
 
-    pub fn serializable(self) -> Self {
+    pub(crate) fn serializable(self) -> Self {
         self.change(|range| range.serializable = true)
     }
 
-    pub fn count_only(self) -> Self {
+    pub(crate) fn count_only(self) -> Self {
         self.change(|range| range.count_only = true)
     }
 
-    pub fn keys_only(self) -> Self {
+    pub(crate) fn keys_only(self) -> Self {
         self.change(|range| range.keys_only = true)
     }
 
     /// Attaches a put to a lease.
-    pub fn leased(mut self, lease: i64) -> Self {
+    pub(crate) fn leased(mut self, lease: i64) -> Self {
         match &mut self.request {
             Request::Put(put) => put.lease = Lease::new(lease),
             other => panic!("only puts have this: {other}"),
@@ -232,7 +232,7 @@ impl OperationBuilder {
     }
 
     /// Sets `prev_kv` on a write.
-    pub fn prev(mut self) -> Self {
+    pub(crate) fn prev(mut self) -> Self {
         match &mut self.request {
             Request::Put(put) => put.prev_kv = true,
             Request::DeleteRange(delete) => delete.prev_kv = true,
@@ -257,22 +257,22 @@ impl OperationBuilder {
     }
 
     /// Completes a put that created `revision`.
-    pub fn wrote(self, revision: i64) -> Operation {
+    pub(crate) fn wrote(self, revision: i64) -> Operation {
         self.replaced(revision, None)
     }
 
     /// Completes a put that created `revision` and returned `prev_kv`.
-    pub fn replaced(self, revision: i64, prev_kv: Option<KeyValue>) -> Operation {
+    pub(crate) fn replaced(self, revision: i64, prev_kv: Option<KeyValue>) -> Operation {
         self.succeed(Response::Put(PutResponse { revision: Revision(revision), prev_kv }))
     }
 
     /// Completes a range request with an untruncated result.
-    pub fn returns(self, revision: i64, kvs: &[KeyValue]) -> Operation {
+    pub(crate) fn returns(self, revision: i64, kvs: &[KeyValue]) -> Operation {
         self.returns_page(revision, kvs, false, kvs.len() as i64)
     }
 
     /// Completes a range request with explicit `more` and `count`.
-    pub fn returns_page(
+    pub(crate) fn returns_page(
         self,
         revision: i64,
         kvs: &[KeyValue],
@@ -284,12 +284,12 @@ impl OperationBuilder {
     }
 
     /// Completes a delete that removed `deleted` keys.
-    pub fn deleted(self, revision: i64, deleted: i64) -> Operation {
+    pub(crate) fn deleted(self, revision: i64, deleted: i64) -> Operation {
         self.deleted_with_prev(revision, deleted, &[])
     }
 
     /// Completes a delete that also returned `prev_kvs`.
-    pub fn deleted_with_prev(
+    pub(crate) fn deleted_with_prev(
         self,
         revision: i64,
         deleted: i64,
@@ -300,7 +300,7 @@ impl OperationBuilder {
     }
 
     /// Completes a transaction of puts that created `revision`.
-    pub fn txn_wrote(self, revision: i64) -> Operation {
+    pub(crate) fn txn_wrote(self, revision: i64) -> Operation {
         let Request::Txn(txn) = &self.request else { panic!("only transactions have this") };
         let revision = Revision(revision);
         let put = |_| TxnResult::Put(PutResponse { revision, prev_kv: None });
@@ -309,35 +309,35 @@ impl OperationBuilder {
     }
 
     /// Completes a compaction with `revision` in its header.
-    pub fn compacted_at(self, revision: i64) -> Operation {
+    pub(crate) fn compacted_at(self, revision: i64) -> Operation {
         self.succeed(Response::Compact(CompactResponse { revision: Revision(revision) }))
     }
 
-    pub fn with_response(self, response: Response) -> Operation {
+    pub(crate) fn with_response(self, response: Response) -> Operation {
         self.succeed(response)
     }
 
-    pub fn rejected(self) -> Operation {
+    pub(crate) fn rejected(self) -> Operation {
         self.rejected_with("etcdserver: too many requests")
     }
 
-    pub fn rejected_with(self, message: &str) -> Operation {
+    pub(crate) fn rejected_with(self, message: &str) -> Operation {
         let rejection = Rejection { code: "Unknown".to_owned(), message: message.to_owned() };
         self.finish(|returned| Outcome::Rejected { returned, rejection })
     }
 
-    pub fn timed_out(self) -> Operation {
+    pub(crate) fn timed_out(self) -> Operation {
         self.finish(|_| Outcome::Unknown { why: "timeout".to_owned() })
     }
 }
 
-pub fn history(operations: Vec<Operation>) -> History {
+pub(crate) fn history(operations: Vec<Operation>) -> History {
     History::new(operations).expect("well formed")
 }
 
 /// Asserts that both checkers accept the history. Returns how many indeterminate writes took
 /// effect.
-pub fn legal(operations: Vec<Operation>) -> usize {
+pub(crate) fn legal(operations: Vec<Operation>) -> usize {
     let history = history(operations);
     let verdict = guided::check(&history, Budget::default(), Passes::InTurn);
     let Verdict::Linearizable(counters) = verdict else { panic!("guided: {verdict}") };
@@ -348,7 +348,7 @@ pub fn legal(operations: Vec<Operation>) -> usize {
 
 /// Asserts that both checkers reject the history, and that the guided one names the `blamed`
 /// operations. Returns its rejection.
-pub fn illegal(operations: Vec<Operation>, blamed: &[u64]) -> Fault {
+pub(crate) fn illegal(operations: Vec<Operation>, blamed: &[u64]) -> Fault {
     let history = history(operations);
     let verdict = wgl::check(&history, Budget::default());
     assert!(matches!(verdict, Verdict::Illegal(_)), "wgl: {verdict}");
@@ -360,7 +360,7 @@ pub fn illegal(operations: Vec<Operation>, blamed: &[u64]) -> Fault {
 }
 
 /// Like `illegal`, but expects an order violation.
-pub fn order_fault(operations: Vec<Operation>, blamed: &[u64]) -> OrderFault {
+pub(crate) fn order_fault(operations: Vec<Operation>, blamed: &[u64]) -> OrderFault {
     match illegal(operations, blamed) {
         Fault::Order(fault) => fault,
         other @ (Fault::Content(_) | Fault::NoPlacement(..) | Fault::NoOrder { .. }) => {
@@ -370,7 +370,7 @@ pub fn order_fault(operations: Vec<Operation>, blamed: &[u64]) -> OrderFault {
 }
 
 /// Like `illegal`, but expects a content violation.
-pub fn flaw(operations: Vec<Operation>, blamed: &[u64]) -> Flaw {
+pub(crate) fn flaw(operations: Vec<Operation>, blamed: &[u64]) -> Flaw {
     match illegal(operations, blamed) {
         Fault::Content(fault) => fault.flaw,
         other @ (Fault::Order(_) | Fault::NoPlacement(..) | Fault::NoOrder { .. }) => {

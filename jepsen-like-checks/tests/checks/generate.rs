@@ -15,7 +15,7 @@ use quorate_checks::history::{
 use quorate_checks::model::kv::State;
 
 /// A splitmix64 pseudorandom number generator.
-pub struct Rng(pub u64);
+pub(crate) struct Rng(pub u64);
 
 impl Rng {
     fn next(&mut self) -> u64 {
@@ -27,23 +27,23 @@ impl Rng {
     }
 
     /// Returns a number below `end`.
-    pub fn below(&mut self, end: u64) -> u64 {
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.next() % end.max(1)
     }
 
     /// Like `below`, for signed revisions and counts.
-    pub fn signed(&mut self, end: i64) -> i64 {
+    pub(crate) fn signed(&mut self, end: i64) -> i64 {
         self.below(end as u64) as i64
     }
 
-    pub fn chance(&mut self, permille: u64) -> bool {
+    pub(crate) fn chance(&mut self, permille: u64) -> bool {
         self.below(1000) < permille
     }
 }
 
 /// The parameters of a generated history. Probabilities are per thousand.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Shape {
+pub(crate) struct Shape {
     pub clients: u64,
     pub operations: u64,
     pub keys: u64,
@@ -86,12 +86,12 @@ struct Slot {
 }
 
 /// Generates a legal history.
-pub fn history(shape: Shape, seed: u64) -> History {
+pub(crate) fn history(shape: Shape, seed: u64) -> History {
     timeline(shape, seed).0
 }
 
 /// Generates a legal history, with the time and the events of each revision.
-pub fn timeline(shape: Shape, seed: u64) -> (History, Vec<(u64, Vec<WatchEvent>)>) {
+pub(crate) fn timeline(shape: Shape, seed: u64) -> (History, Vec<(u64, Vec<WatchEvent>)>) {
     let mut rng = Rng(seed);
     let slots = slots(shape, &mut rng);
     let mut order: Vec<usize> = (0..slots.len()).collect();
@@ -138,7 +138,7 @@ fn expire(shape: Shape, rng: &mut Rng, state: &State, at: u64) -> (State, Option
     (after, rng.chance(shape.recorded_expiries).then_some(end))
 }
 
-pub fn lease(id: i64) -> Lease {
+pub(crate) fn lease(id: i64) -> Lease {
     Lease::new(id).expect("not 0")
 }
 

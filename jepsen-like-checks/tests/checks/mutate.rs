@@ -12,7 +12,7 @@ use quorate_checks::history::{
 use crate::generate::Rng;
 
 /// Returns a copy of the history with a random, bounded number of corruptions.
-pub fn corrupted(history: &History, seed: u64, max_corruptions: u64) -> History {
+pub(crate) fn corrupted(history: &History, seed: u64, max_corruptions: u64) -> History {
     let mut rng = Rng(seed);
     let mut operations = history.operations().to_vec();
     for _ in 0..=rng.below(max_corruptions) {
@@ -26,7 +26,7 @@ pub fn corrupted(history: &History, seed: u64, max_corruptions: u64) -> History 
 }
 
 /// Returns a copy of the history in which one late read misses an acknowledged put.
-pub fn with_lost_write(history: &History) -> History {
+pub(crate) fn with_lost_write(history: &History) -> History {
     let mut operations = history.operations().to_vec();
     let puts: BTreeSet<Revision> = operations.iter().filter_map(acknowledged_put).collect();
     let mut last_read: BTreeMap<ByteString, KeyValue> = BTreeMap::new();

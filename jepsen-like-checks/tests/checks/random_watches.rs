@@ -12,10 +12,10 @@ use quorate_checks::history::{
 use crate::generate::{self, Rng, Shape};
 
 /// The time and events of each revision, starting at 2.
-pub type Timeline = [(u64, Vec<WatchEvent>)];
+pub(crate) type Timeline = [(u64, Vec<WatchEvent>)];
 
 /// Generates a legal history with watchers. If `log` is set, it includes the server's log.
-pub fn history(shape: Shape, watchers: u64, log: bool, seed: u64) -> History {
+pub(crate) fn history(shape: Shape, watchers: u64, log: bool, seed: u64) -> History {
     let (history, timeline) = generate::timeline(shape, seed);
     let mut rng = Rng(seed ^ 0x5eed);
     let mut records = history.into_records();
@@ -174,6 +174,6 @@ fn send(
 }
 
 /// Builds an event without `prev_kv`.
-pub fn event(kind: EventKind, kv: quorate_checks::history::KeyValue) -> WatchEvent {
+pub(crate) fn event(kind: EventKind, kv: quorate_checks::history::KeyValue) -> WatchEvent {
     WatchEvent { kind, kv, prev_kv: None }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A member's name, client port and incarnation.
 #[derive(Debug)]
-pub struct Address {
+pub(crate) struct Address {
     name: String,
     port: u16,
     incarnation: AtomicU64,
@@ -17,32 +17,32 @@ pub struct Address {
 
 impl Address {
     /// Creates the address of a member that has not started yet.
-    pub fn new(name: String, port: u16) -> Self {
+    pub(crate) fn new(name: String, port: u16) -> Self {
         Self { name, port, incarnation: AtomicU64::new(0) }
     }
 
     /// Returns the member's name in flags, logs and reports.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns the client URL.
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
     /// Returns the current incarnation.
-    pub fn incarnation(&self) -> u64 {
+    pub(crate) fn incarnation(&self) -> u64 {
         self.incarnation.load(Ordering::SeqCst)
     }
 
     /// Records that the member started or stopped.
-    pub fn next_incarnation(&self) {
+    pub(crate) fn next_incarnation(&self) {
         self.incarnation.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Returns the endpoint name of an incarnation in a history.
-    pub fn endpoint(&self, incarnation: u64) -> Arc<str> {
+    pub(crate) fn endpoint(&self, incarnation: u64) -> Arc<str> {
         Arc::from(format!("{}.{incarnation}", self.name))
     }
 }

@@ -24,7 +24,7 @@ const CURRENT_EXE: &str = "/proc/self/exe";
 
 /// Returns a command that runs `program` in its own process group, and is killed when this process
 /// exits.
-pub fn command(program: &str) -> Command {
+pub(crate) fn command(program: &str) -> Command {
     let mut command = Command::new(CURRENT_EXE);
     command.arg(EXEC_MARKER).arg(id().to_string()).arg(program).process_group(0);
     command
@@ -32,7 +32,7 @@ pub fn command(program: &str) -> Command {
 
 /// Execs a member if the arguments start with `EXEC_MARKER`. Returns `None` if they do not, and an
 /// exit code on failure.
-pub fn exec_member(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+pub(crate) fn exec_member(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     if arguments.next()? != EXEC_MARKER {
         return None;
     }

@@ -26,7 +26,7 @@ use crate::wire::api::lease_client::LeaseClient;
 use crate::wire::{self, api};
 
 /// etcd's own request timeout is about seven seconds.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a failure.
 const BACKOFF: Duration = Duration::from_millis(30);
@@ -37,7 +37,7 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// The result of a request.
 #[derive(Debug)]
-pub enum Reply {
+pub(crate) enum Reply {
     Ok(Response),
     /// The store rejected the request, which had no effect.
     Rejected,
@@ -47,7 +47,7 @@ pub enum Reply {
 
 /// A client of a cluster.
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     recorder: Arc<Recorder>,
     members: Arc<[Address]>,
     /// The only member that it talks to, if there is one.
@@ -59,29 +59,29 @@ pub struct Client {
 
 impl Client {
     /// Creates a client that may connect to any member.
-    pub fn new(recorder: Arc<Recorder>, members: Arc<[Address]>, random: Random) -> Self {
+    pub(crate) fn new(recorder: Arc<Recorder>, members: Arc<[Address]>, random: Random) -> Self {
         let id = recorder.next_client();
         Self { recorder, members, pinned_member: None, random, id, connected: None }
     }
 
     /// Restricts the client to one member.
-    pub fn pinned_to(mut self, member: usize) -> Self {
+    pub(crate) fn pinned_to(mut self, member: usize) -> Self {
         self.pinned_member = Some(member);
         self
     }
 
     /// Returns the client's ID, which is part of the values that it writes.
-    pub fn id(&self) -> ClientId {
+    pub(crate) fn id(&self) -> ClientId {
         self.id
     }
 
     /// Sends a request and records its outcome.
-    pub async fn call(&mut self, request: Request) -> Reply {
+    pub(crate) async fn call(&mut self, request: Request) -> Reply {
         self.call_numbered(request).await.1
     }
 
     /// Like `call`, but also returns the operation's number, unless it was never sent.
-    pub async fn call_numbered(&mut self, request: Request) -> (Option<OpNumber>, Reply) {
+    pub(crate) async fn call_numbered(&mut self, request: Request) -> (Option<OpNumber>, Reply) {
         if self.random.below(RECONNECT_ONE_IN) == 0 {
             self.connected = None;
         }
@@ -134,7 +134,7 @@ impl Client {
 }
 
 /// Connects to a member. Returns `None` on failure or timeout.
-pub async fn connect(address: &Address) -> Option<Channel> {
+pub(crate) async fn connect(address: &Address) -> Option<Channel> {
     let endpoint = Endpoint::from_shared(address.url()).ok()?.connect_timeout(CONNECT_TIMEOUT);
     timeout(CONNECT_TIMEOUT, endpoint.connect()).await.ok()?.ok()
 }

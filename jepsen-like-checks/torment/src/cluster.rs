@@ -23,13 +23,13 @@ use crate::wire::api::kv_client::KvClient;
 use crate::wire::api::maintenance_client::MaintenanceClient;
 
 /// The number of ports per member.
-pub const PORTS: u16 = 3;
+pub(crate) const PORTS: u16 = 3;
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The members and their peer proxy.
 #[derive(Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// The members' processes.
     pub members: Vec<Member>,
     /// The members' client addresses, in the same order.
@@ -42,7 +42,7 @@ impl Cluster {
     ///
     /// # Errors
     /// A port is in use, or a size-limited file system cannot be mounted.
-    pub async fn new(
+    pub(crate) async fn new(
         schedule: &Schedule,
         command: &[String],
         directory: &Path,
@@ -90,13 +90,13 @@ impl Cluster {
     }
 
     /// Kills the members, and waits until their ports are free.
-    pub async fn close(self) {
+    pub(crate) async fn close(self) {
         drop(self.members);
         self.forwarder.close().await;
     }
 
     /// Replaces the proxy's rules for all links.
-    pub fn set_link_rules(&self, rules: Rules) {
+    pub(crate) fn set_link_rules(&self, rules: Rules) {
         self.forwarder.set_rules(rules);
     }
 
@@ -104,7 +104,7 @@ impl Cluster {
     ///
     /// # Errors
     /// A member times out or exits.
-    pub async fn ready(&mut self, limit: Duration) -> Result<(), String> {
+    pub(crate) async fn ready(&mut self, limit: Duration) -> Result<(), String> {
         let deadline = Instant::now() + limit;
         for index in 0..self.members.len() {
             if self.members[index].is_started() {
@@ -118,7 +118,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The deadline passes, or the member exits.
-    pub async fn wait_until_serving(
+    pub(crate) async fn wait_until_serving(
         &mut self,
         index: usize,
         deadline: Instant,
@@ -144,7 +144,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The first member does not do so in time.
-    pub async fn disarm_alarms(&self) -> Result<(), String> {
+    pub(crate) async fn disarm_alarms(&self) -> Result<(), String> {
         let channel = connect(&self.addresses[0]).await.ok_or("cannot connect to a member")?;
         let mut client = MaintenanceClient::new(channel);
         let list = api::AlarmRequest::default();
@@ -165,7 +165,7 @@ impl Cluster {
     ///
     /// # Errors
     /// They still differ or fail to respond after `limit`.
-    pub async fn wait_until_consistent(&self, limit: Duration) -> Result<(), String> {
+    pub(crate) async fn wait_until_consistent(&self, limit: Duration) -> Result<(), String> {
         let deadline = Instant::now() + limit;
         loop {
             let seen = self.hashes().await;

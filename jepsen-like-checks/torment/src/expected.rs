@@ -25,7 +25,7 @@ use crate::schedule::{Kind, StorageFault};
 
 /// The set of guarantees that a server is checked against.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Guarantees {
+pub(crate) enum Guarantees {
     /// Guarantees that any etcd server provides
     Etcd,
     /// etcd's guarantees, plus detection of corrupt or outdated data directories, no early lease
@@ -35,7 +35,7 @@ pub enum Guarantees {
 
 /// What a member did when it was started after a storage fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StartOutcome {
+pub(crate) enum StartOutcome {
     /// It serves requests.
     Serving,
     /// It exited with this output.
@@ -49,7 +49,7 @@ const NO_SPACE: &str = "no space left";
 
 impl Guarantees {
     /// Returns the faults that are injected by default.
-    pub fn faults(self) -> Vec<Kind> {
+    pub(crate) fn faults(self) -> Vec<Kind> {
         Kind::value_variants().iter().copied().filter(|kind| self.covers(*kind)).collect()
     }
 
@@ -71,7 +71,7 @@ impl Guarantees {
     }
 
     /// Whether responses to watch progress requests are reliable.
-    pub fn progress_on_request(self) -> bool {
+    pub(crate) fn progress_on_request(self) -> bool {
         match self {
             Self::Etcd => false,
             Self::Quorate => true,
@@ -79,7 +79,7 @@ impl Guarantees {
     }
 
     /// Returns the timing bounds for leases.
-    pub fn leases(self) -> Bounds {
+    pub(crate) fn leases(self) -> Bounds {
         match self {
             // Allowing such a fast clock disables the check for early expiry.
             Self::Etcd => Bounds { fast: u64::MAX / 2, ..Bounds::default() },
@@ -91,7 +91,7 @@ impl Guarantees {
     ///
     /// # Errors
     /// Describes why the reaction is not acceptable.
-    pub fn check_reaction(
+    pub(crate) fn check_reaction(
         self,
         fault: StorageFault,
         outcome: &StartOutcome,
@@ -122,7 +122,7 @@ impl Guarantees {
     }
 
     /// Returns the first line of output that indicates a crash.
-    pub fn find_crash(self, output: &str) -> Option<&str> {
+    pub(crate) fn find_crash(self, output: &str) -> Option<&str> {
         let is_crash = |line: &&str| CRASH_MARKERS.iter().any(|marker| line.contains(marker));
         // etcd panics deliberately when its disk is full.
         let is_disk_full =

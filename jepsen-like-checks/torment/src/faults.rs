@@ -4,13 +4,13 @@
 //! - Every fault is undone before the next step, or by [`heal`].
 //! - A member that was not stopped is still running.
 
-pub mod disk;
+pub(crate) mod disk;
 mod files;
 mod migration;
 mod storage;
 
-pub use files::remove;
-pub use migration::migrate;
+pub(crate) use files::remove;
+pub(crate) use migration::migrate;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -26,7 +26,7 @@ use crate::schedule::{Fault, Members, NetworkFault, Step};
 
 /// The reason why a round stopped early.
 #[derive(Debug)]
-pub enum RoundError {
+pub(crate) enum RoundError {
     /// The cluster misbehaved.
     Violation(String),
     /// The harness failed, which implies nothing about the server.
@@ -42,7 +42,7 @@ impl From<String> for RoundError {
 
 impl RoundError {
     /// Returns the error message.
-    pub fn into_text(self) -> String {
+    pub(crate) fn into_text(self) -> String {
         let (Self::Violation(text) | Self::Harness(text)) = self;
         text
     }
@@ -57,7 +57,7 @@ fn start_failed(error: io::Error) -> RoundError {
 ///
 /// # Errors
 /// The cluster misbehaved, or the harness failed.
-pub async fn run_step(
+pub(crate) async fn run_step(
     cluster: &mut Cluster,
     step: &Step,
     guarantees: Guarantees,
@@ -83,7 +83,7 @@ pub async fn run_step(
 ///
 /// # Errors
 /// One of them cannot be killed.
-pub async fn kill_all(cluster: &mut Cluster) -> Result<(), RoundError> {
+pub(crate) async fn kill_all(cluster: &mut Cluster) -> Result<(), RoundError> {
     let all = Fault::Kill(Members((0..cluster.members.len()).collect()));
     inject(cluster, &all).await
 }
@@ -92,7 +92,7 @@ pub async fn kill_all(cluster: &mut Cluster) -> Result<(), RoundError> {
 ///
 /// # Errors
 /// A process cannot be started.
-pub fn heal(cluster: &mut Cluster) -> Result<(), RoundError> {
+pub(crate) fn heal(cluster: &mut Cluster) -> Result<(), RoundError> {
     cluster.set_link_rules(Rules::default());
     for member in &mut cluster.members {
         member.signal(Signal::CONT);
@@ -190,7 +190,7 @@ fn rules(partition: NetworkFault, members: usize) -> Rules {
 
 /// How long members may take to serve again after all faults are undone. Startup, election and
 /// snapshot take seconds, but debug builds on shared cores are slow.
-pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-pub use dialler::ProcessGroups;
-pub use throttle::Throttle;
+pub(crate) use dialler::ProcessGroups;
+pub(crate) use throttle::Throttle;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -37,11 +37,11 @@ const CHUNK_BYTES: usize = 64 << 10;
 const PACKET_BYTES: usize = 1500;
 
 /// A directed link `(from, to)`, as member indexes.
-pub type Link = (usize, usize);
+pub(crate) type Link = (usize, usize);
 
 /// The faults on each link. The default has none.
 #[derive(Debug, Default)]
-pub struct Rules {
+pub(crate) struct Rules {
     /// `from` cannot connect to `to`, and the connections that it opened are closed.
     pub blocked: BTreeSet<Link>,
     /// Data from `from` to `to` is silently held back, whichever side connected.
@@ -56,7 +56,7 @@ pub struct Rules {
 
 /// The proxy's listeners and current rules.
 #[derive(Debug)]
-pub struct Forwarder {
+pub(crate) struct Forwarder {
     rules: watch::Sender<Rules>,
     listeners: JoinSet<()>,
 }
@@ -66,7 +66,10 @@ impl Forwarder {
     ///
     /// # Errors
     /// A port is taken.
-    pub async fn start(routes: &[(u16, u16)], groups: Arc<ProcessGroups>) -> io::Result<Self> {
+    pub(crate) async fn start(
+        routes: &[(u16, u16)],
+        groups: Arc<ProcessGroups>,
+    ) -> io::Result<Self> {
         let (rules, _) = watch::channel(Rules::default());
         let mut listeners = JoinSet::new();
         for (to, (proxy_port, peer)) in routes.iter().enumerate() {
@@ -78,12 +81,12 @@ impl Forwarder {
     }
 
     /// Stops the proxy, and waits until its ports are free.
-    pub async fn close(mut self) {
+    pub(crate) async fn close(mut self) {
         self.listeners.shutdown().await;
     }
 
     /// Replaces the rules, with immediate effect.
-    pub fn set_rules(&self, rules: Rules) {
+    pub(crate) fn set_rules(&self, rules: Rules) {
         self.rules.send_replace(rules);
     }
 }

@@ -38,7 +38,7 @@ const WATCHERS: usize = 4;
 
 /// State shared by all clients.
 #[derive(Clone, Debug)]
-pub struct LoadContext {
+pub(crate) struct LoadContext {
     /// The history.
     pub recorder: Arc<Recorder>,
     /// The members.
@@ -52,7 +52,7 @@ pub struct LoadContext {
 
 impl LoadContext {
     /// Creates a context with an empty history.
-    pub fn new(members: Arc<[Address]>, guarantees: Guarantees) -> Self {
+    pub(crate) fn new(members: Arc<[Address]>, guarantees: Guarantees) -> Self {
         Self {
             recorder: Arc::new(Recorder::new()),
             members,
@@ -63,7 +63,7 @@ impl LoadContext {
     }
 
     /// Creates a client.
-    pub fn client(&self, random: Random) -> Client {
+    pub(crate) fn client(&self, random: Random) -> Client {
         Client::new(Arc::clone(&self.recorder), Arc::clone(&self.members), random)
     }
 
@@ -73,21 +73,21 @@ impl LoadContext {
     }
 
     /// Whether the clients should stop.
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::SeqCst)
     }
 }
 
 /// The running client tasks.
 #[derive(Debug)]
-pub struct Load {
+pub(crate) struct Load {
     context: LoadContext,
     clients: JoinSet<()>,
 }
 
 impl Load {
     /// Starts all workloads.
-    pub fn start(context: &LoadContext, random: &mut Random) -> Self {
+    pub(crate) fn start(context: &LoadContext, random: &mut Random) -> Self {
         let mut clients = JoinSet::new();
         let compacts = random.chance(60);
         for _ in 0..MIXED {
@@ -111,7 +111,7 @@ impl Load {
     ///
     /// # Errors
     /// A client task panicked, which is a bug in the harness.
-    pub async fn stop(mut self) -> Result<(), String> {
+    pub(crate) async fn stop(mut self) -> Result<(), String> {
         self.context.stopping.store(true, Ordering::SeqCst);
         while let Some(client) = self.clients.join_next().await {
             client.map_err(|error| format!("a client task failed: {error}"))?;

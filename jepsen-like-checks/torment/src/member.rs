@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A member, running or not.
 #[derive(Debug)]
-pub struct Member {
+pub(crate) struct Member {
     index: usize,
     name: String,
     command: Vec<String>,
@@ -37,7 +37,7 @@ pub struct Member {
 
 /// A member's command line and paths.
 #[derive(Clone, Debug)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The binary, and the flags common to all members.
     pub command: Vec<String>,
     /// The flags specific to this member.
@@ -50,7 +50,7 @@ pub struct Arguments {
 
 impl Member {
     /// Creates a member without starting it.
-    pub fn new(
+    pub(crate) fn new(
         index: usize,
         members: Arc<[Address]>,
         groups: Arc<ProcessGroups>,
@@ -62,27 +62,27 @@ impl Member {
     }
 
     /// Returns the member's name in flags and reports.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns the data directory.
-    pub fn data(&self) -> &Path {
+    pub(crate) fn data(&self) -> &Path {
         &self.data
     }
 
     /// Returns the data directory's parent, which may be a separate file system.
-    pub fn disk(&self) -> &Path {
+    pub(crate) fn disk(&self) -> &Path {
         self.data.parent().expect("a data directory has a parent")
     }
 
     /// Returns the client address.
-    pub fn address(&self) -> &Address {
+    pub(crate) fn address(&self) -> &Address {
         &self.members[self.index]
     }
 
     /// Sets the program and common flags for its later starts.
-    pub fn replace_command(&mut self, command: Vec<String>) {
+    pub(crate) fn replace_command(&mut self, command: Vec<String>) {
         self.command = command;
     }
 
@@ -90,7 +90,7 @@ impl Member {
     ///
     /// # Errors
     /// The log file cannot be opened, or the process cannot be spawned.
-    pub fn start(&mut self) -> io::Result<()> {
+    pub(crate) fn start(&mut self) -> io::Result<()> {
         assert!(self.process.is_none(), "{} runs already", self.name);
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
         let (program, common) = self.command.split_first().expect("a command has a program");
@@ -105,17 +105,17 @@ impl Member {
     }
 
     /// Whether the member was started and not stopped since. It may have exited on its own.
-    pub fn is_started(&self) -> bool {
+    pub(crate) fn is_started(&self) -> bool {
         self.process.is_some()
     }
 
     /// Returns the exit status, if the process has exited.
-    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.process.as_mut()?.try_wait().ok()?
     }
 
     /// Sends a signal to all of its processes.
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         if let Some(process) = &self.process {
             // It may just have exited.
             kill_process_group(Pid::from_child(process), signal).ok();
@@ -126,7 +126,7 @@ impl Member {
     ///
     /// # Errors
     /// It had to be killed after the timeout, or died from an unexpected signal.
-    pub async fn stop(&mut self, signal: Signal) -> Result<(), String> {
+    pub(crate) async fn stop(&mut self, signal: Signal) -> Result<(), String> {
         self.address().next_incarnation();
         self.signal(signal);
         let deadline = Instant::now() + EXIT_TIMEOUT;
@@ -160,7 +160,7 @@ impl Member {
     }
 
     /// Returns the member's log output, across all restarts.
-    pub fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 }

@@ -21,11 +21,11 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maintenance task, which is aborted on drop.
 #[derive(Debug)]
-pub struct Operator(JoinHandle<()>);
+pub(crate) struct Operator(JoinHandle<()>);
 
 impl Operator {
     /// Spawns the task.
-    pub fn start(members: Arc<[Address]>, mut random: Random) -> Self {
+    pub(crate) fn start(members: Arc<[Address]>, mut random: Random) -> Self {
         Self(tokio::spawn(async move {
             loop {
                 sleep(PAUSE).await;

@@ -17,7 +17,7 @@ use crate::schedule::Kind;
 /// 2 if the test could not run or the checker could not decide.
 #[derive(Parser, Debug)]
 #[command(name = "torment")]
-pub struct Options {
+pub(crate) struct Options {
     /// Command that starts a member, with any flags common to all members. The server must accept
     /// etcd's flags. A wrapper script must `exec` the server
     #[arg(long, value_name = "COMMAND", value_parser = command)]

@@ -1,9 +1,9 @@
 //! The system calls that only Linux has. Elsewhere they fail, so that the workspace still compiles.
 
-pub use calls::{die_with_parent, mount_tmpfs, resize_tmpfs, unmount};
+pub(crate) use calls::{die_with_parent, mount_tmpfs, resize_tmpfs, unmount};
 
 /// Whether fault injection works on this platform. It also needs `/proc`.
-pub const IS_SUPPORTED: bool = cfg!(target_os = "linux");
+pub(crate) const IS_SUPPORTED: bool = cfg!(target_os = "linux");
 
 #[cfg(target_os = "linux")]
 mod calls {
@@ -14,19 +14,19 @@ mod calls {
     use rustix::process::{Signal, set_parent_process_death_signal};
 
     /// Requests SIGKILL for this process when its parent exits.
-    pub fn die_with_parent() -> io::Result<()> {
+    pub(crate) fn die_with_parent() -> io::Result<()> {
         Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
     }
 
-    pub fn mount_tmpfs(directory: &Path) -> io::Result<()> {
+    pub(crate) fn mount_tmpfs(directory: &Path) -> io::Result<()> {
         Ok(mount::mount("torment", directory, "tmpfs", MountFlags::empty(), None)?)
     }
 
-    pub fn resize_tmpfs(directory: &Path, bytes: u64) -> io::Result<()> {
+    pub(crate) fn resize_tmpfs(directory: &Path, bytes: u64) -> io::Result<()> {
         Ok(mount::mount_remount(directory, MountFlags::empty(), format!("size={bytes}"))?)
     }
 
-    pub fn unmount(directory: &Path) -> io::Result<()> {
+    pub(crate) fn unmount(directory: &Path) -> io::Result<()> {
         Ok(mount::unmount(directory, UnmountFlags::DETACH)?)
     }
 }

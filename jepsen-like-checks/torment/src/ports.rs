@@ -20,7 +20,7 @@ static ATTEMPTS: AtomicU16 = AtomicU16::new(0);
 ///
 /// # Errors
 /// A requested port is in use, or no range is free.
-pub fn find_range(first: Option<u16>, count: u16) -> Result<u16, String> {
+pub(crate) fn find_range(first: Option<u16>, count: u16) -> Result<u16, String> {
     let first_in_use = |first: u16| (first..first + count).find(|port| !is_free(*port));
     if let Some(first) = first {
         return match first_in_use(first) {

@@ -12,7 +12,7 @@ use quorate_checks::history::{ClientId, Micros, OpNumber, Outcome, Record, Strea
 
 /// Collects what clients saw.
 #[derive(Debug)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     begin: Instant,
     /// One counter for operations, clients and watches, so that every number is unique.
     numbers: AtomicU64,
@@ -27,7 +27,7 @@ struct Recorded {
 
 /// Running totals for progress reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// Operations that succeeded or were rejected.
     pub completed: u64,
     /// Operations with an unknown outcome.
@@ -40,46 +40,46 @@ pub struct Tally {
 
 impl Recorder {
     /// Creates an empty history whose clock starts now.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { begin: Instant::now(), numbers: AtomicU64::new(1), recorded: Mutex::default() }
     }
 
     /// Returns the current time on the shared clock.
-    pub fn now(&self) -> Micros {
+    pub(crate) fn now(&self) -> Micros {
         Micros(u64::try_from(self.begin.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 
     /// Returns a new client ID. A client needs one after an indeterminate request, which may still
     /// be in flight.
-    pub fn next_client(&self) -> ClientId {
+    pub(crate) fn next_client(&self) -> ClientId {
         ClientId(self.number())
     }
 
     /// Returns a new operation number.
-    pub fn next_operation(&self) -> OpNumber {
+    pub(crate) fn next_operation(&self) -> OpNumber {
         OpNumber(self.number())
     }
 
     /// Returns a new watch number, and the ID of a stream for that watch alone.
-    pub fn next_watch(&self) -> (WatchNumber, StreamId) {
+    pub(crate) fn next_watch(&self) -> (WatchNumber, StreamId) {
         let number = self.number();
         (WatchNumber(number), StreamId(number))
     }
 
     /// Appends a finished record.
-    pub fn record(&self, record: Record) {
+    pub(crate) fn record(&self, record: Record) {
         let mut recorded = self.recorded();
         recorded.tally.count(&record);
         recorded.records.push(record);
     }
 
     /// Returns the current totals.
-    pub fn tally(&self) -> Tally {
+    pub(crate) fn tally(&self) -> Tally {
         self.recorded().tally
     }
 
     /// Removes and returns all records.
-    pub fn take(&self) -> Vec<Record> {
+    pub(crate) fn take(&self) -> Vec<Record> {
         std::mem::take(&mut self.recorded().records)
     }
 

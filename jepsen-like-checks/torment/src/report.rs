@@ -20,11 +20,11 @@ use crate::round::{Outcome, Round};
 use crate::schedule::{Kind, Schedule};
 
 /// A file that exists only for failed rounds.
-pub const SCHEDULE: &str = "schedule.txt";
+pub(crate) const SCHEDULE: &str = "schedule.txt";
 
 /// Totals over all rounds so far.
 #[derive(Debug, Default)]
-pub struct Total {
+pub(crate) struct Total {
     rounds: usize,
     faults: BTreeMap<Kind, usize>,
     tally: Tally,
@@ -32,7 +32,7 @@ pub struct Total {
 
 impl Total {
     /// Adds a round.
-    pub fn add(&mut self, round: &Round, outcome: &Outcome) {
+    pub(crate) fn add(&mut self, round: &Round, outcome: &Outcome) {
         self.rounds += 1;
         for step in &round.schedule.steps[..outcome.steps] {
             let inner = step.overlapping.as_ref().map(|(_, fault, _)| fault.kind());
@@ -64,12 +64,12 @@ impl std::fmt::Display for Total {
 }
 
 /// Prints a line, ignoring a closed stdout.
-pub fn print_line(text: &str) {
+pub(crate) fn print_line(text: &str) {
     writeln!(io::stdout(), "{text}").ok();
 }
 
 /// Returns the heading of a round.
-pub fn heading(schedule: &Schedule) -> String {
+pub(crate) fn heading(schedule: &Schedule) -> String {
     let Schedule { seed, members, flags, bootstrap_kill_delay, steps: _ } = schedule;
     let killed = bootstrap_kill_delay
         .map(|after| format!(", killed {} ms into bootstrap", after.as_millis()));
@@ -88,7 +88,7 @@ fn schedule(schedule: &Schedule, done: usize) -> String {
 
 /// Why a round did not pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The cluster violated a guarantee.
     Violation,
     /// The checker exhausted its budget, so the history may hide a violation.
@@ -97,7 +97,7 @@ pub enum Failure {
 
 impl Failure {
     /// Returns the exit code, which matches that of the checker's command-line example.
-    pub fn code(self) -> u8 {
+    pub(crate) fn code(self) -> u8 {
         match self {
             Self::Violation => 1,
             Self::Undecided => 2,
@@ -105,7 +105,7 @@ impl Failure {
     }
 
     /// Returns the last line of the output, which begins with the verdict.
-    pub fn summary(self, seed: u64, total: &Total) -> String {
+    pub(crate) fn summary(self, seed: u64, total: &Total) -> String {
         let verdict = match self {
             Self::Violation => "FOUND a violation",
             Self::Undecided => "UNDECIDED",
@@ -115,7 +115,7 @@ impl Failure {
 }
 
 /// Returns why a round failed, with an explanation, or `None` if it passed.
-pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
+pub(crate) fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
     let (failure, explanation) = match outcome.checked.as_ref().map(|all| &all.order) {
         Ok(Verdict::Linearizable(_)) => {
             (None, "The recorded client history passed all checks.".to_owned())
@@ -137,7 +137,7 @@ pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
 ///
 /// # Errors
 /// The directory cannot be written.
-pub fn save(round: &Round, outcome: &Outcome, instructions: &str) -> io::Result<()> {
+pub(crate) fn save(round: &Round, outcome: &Outcome, instructions: &str) -> io::Result<()> {
     let text = format!("{instructions}\n\n{}", schedule(&round.schedule, outcome.steps));
     std::fs::write(round.directory.join(SCHEDULE), text)?;
     let file = File::create(round.directory.join("history.json"))?;

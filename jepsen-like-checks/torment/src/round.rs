@@ -42,7 +42,7 @@ const MIN_FREE_BYTES: u64 = 128 << 20;
 
 /// The configuration of a round.
 #[derive(Debug)]
-pub struct Round {
+pub(crate) struct Round {
     /// The cluster size and the faults.
     pub schedule: Schedule,
     /// The server, with flags for all members.
@@ -59,7 +59,7 @@ pub struct Round {
 
 /// The result of a round.
 #[derive(Debug)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// What clients saw.
     pub history: History,
     /// Totals for the history.
@@ -77,7 +77,7 @@ impl Round {
     ///
     /// # Errors
     /// The harness failed, which implies nothing about the server.
-    pub async fn run(&self, progress_bar: &ProgressBar) -> Result<Outcome, String> {
+    pub(crate) async fn run(&self, progress_bar: &ProgressBar) -> Result<Outcome, String> {
         let mut cluster =
             Cluster::new(&self.schedule, &self.command, &self.directory, self.port).await?;
         faults::heal(&mut cluster).map_err(RoundError::into_text)?;

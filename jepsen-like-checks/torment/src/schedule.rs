@@ -19,7 +19,7 @@ use clap::ValueEnum;
 
 /// A kind of fault, as named by `--faults`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, ValueEnum)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Stop members with SIGKILL or SIGTERM, then restart them
     Kill,
     /// Suspend members with SIGSTOP, then resume them
@@ -40,11 +40,11 @@ pub enum Kind {
 
 /// A set of members, by index.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Members(pub Vec<usize>);
+pub(crate) struct Members(pub Vec<usize>);
 
 /// A temporary fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// SIGKILL, followed by a restart.
     Kill(Members),
     /// SIGTERM, which lets a leader transfer leadership, followed by a restart.
@@ -59,7 +59,7 @@ pub enum Fault {
 
 /// A storage fault on one member of an otherwise healthy cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StorageFault {
+pub(crate) enum StorageFault {
     /// Its disk is full.
     Disk(usize),
     /// One bit is flipped, chosen by the random number.
@@ -73,7 +73,7 @@ pub enum StorageFault {
 
 /// A fault on the peer links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NetworkFault {
+pub(crate) enum NetworkFault {
     /// One member has no connection to any other.
     Isolate(usize),
     /// The first cannot dial the second. The second can dial the first.
@@ -90,7 +90,7 @@ pub enum NetworkFault {
 
 /// A fault with its timing.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
+pub(crate) struct Step {
     /// The pause after the previous step.
     pub delay: Duration,
     /// The fault to inject.
@@ -103,7 +103,7 @@ pub struct Step {
 
 /// Everything that a seed determines about a round's cluster and faults.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     /// The seed that generated the schedule.
     pub seed: u64,
     /// How many members there are.
@@ -118,7 +118,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// Returns the members that need a size-limited disk.
-    pub fn small_disks(&self) -> BTreeSet<usize> {
+    pub(crate) fn small_disks(&self) -> BTreeSet<usize> {
         let disk = |step: &Step| match step.fault {
             Fault::Storage(StorageFault::Disk(target)) => Some(target),
             _ => None,
@@ -129,7 +129,7 @@ impl Schedule {
 
 impl Fault {
     /// Returns the fault's kind.
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Kill(_) | Self::Terminate(_) => Kind::Kill,
             Self::Pause(_) => Kind::Pause,

@@ -3,18 +3,18 @@
 //! Clients build requests as history types, and these are converted for sending. So the recorded
 //! request is always the one that was sent.
 
-#[allow(missing_docs, unused_qualifications, clippy::all)]
+#[allow(missing_docs, unreachable_pub, unused_qualifications, clippy::all)]
 mod generated {
-    pub mod authpb {
+    pub(crate) mod authpb {
         tonic::include_proto!("authpb");
     }
-    pub mod mvccpb {
+    pub(crate) mod mvccpb {
         tonic::include_proto!("mvccpb");
     }
-    pub mod etcdserverpb {
+    pub(crate) mod etcdserverpb {
         tonic::include_proto!("etcdserverpb");
     }
-    pub mod v3lockpb {
+    pub(crate) mod v3lockpb {
         tonic::include_proto!("v3lockpb");
     }
 }
@@ -22,7 +22,7 @@ mod generated {
 mod request;
 mod response;
 
-pub use generated::etcdserverpb as api;
-pub use generated::mvccpb;
-pub use generated::v3lockpb as locks;
-pub use {request::*, response::*};
+pub(crate) use generated::etcdserverpb as api;
+pub(crate) use generated::mvccpb;
+pub(crate) use generated::v3lockpb as locks;
+pub(crate) use {request::*, response::*};

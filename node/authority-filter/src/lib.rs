@@ -29,7 +29,6 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// A frame header contains the length, type, flags and stream ID.
 const FRAME_HEADER_BYTES: usize = 9;
 /// The limit for the frames of one header block. A server must reject larger ones.
-#[doc(hidden)]
 pub const MAX_BLOCK_BYTES: usize = 1 << 20;
 const KIND_HEADERS: u8 = 1;
 const KIND_CONTINUATION: u8 = 9;
@@ -44,7 +43,6 @@ const HUFFMAN: u8 = 0x80;
 const READ_BUFFER_BYTES: usize = 8 << 10;
 
 /// Filters the incoming bytes of a connection.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct AuthorityFilter {
     /// Bytes that have not been inspected yet.

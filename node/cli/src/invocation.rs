@@ -9,7 +9,7 @@ use quorate_common::to_stderr;
 
 /// Returns the name to show in help: that of etcd's tool if the binary was invoked as such, and
 /// otherwise our own.
-pub fn display_name(etcd_name: &'static str, own_name: &'static str) -> &'static str {
+pub(crate) fn display_name(etcd_name: &'static str, own_name: &'static str) -> &'static str {
     let program = std::env::args_os().next().unwrap_or_default();
     if Path::new(&program).file_name() == Some(OsStr::new(etcd_name)) {
         etcd_name
@@ -19,7 +19,7 @@ pub fn display_name(etcd_name: &'static str, own_name: &'static str) -> &'static
 }
 
 /// Prints any error, and returns the exit code.
-pub fn finish(result: Result<(), Failure>) -> ExitCode {
+pub(crate) fn finish(result: Result<(), Failure>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
     if !failure.text.is_empty() {
         to_stderr!("Error: {}", failure.text);

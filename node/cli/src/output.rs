@@ -2,7 +2,7 @@
 
 /// An output format, selected by `--write-out`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
+pub(crate) enum Format {
     /// Plain lines.
     Simple,
     /// One line of Go's JSON.
@@ -17,7 +17,7 @@ pub enum Format {
 
 impl Format {
     /// Returns the name used in flags and error messages.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Simple => "simple",
             Self::Json => "json",
@@ -28,7 +28,7 @@ impl Format {
     }
 
     /// Looks up a format by name.
-    pub fn named(name: &str) -> Option<Self> {
+    pub(crate) fn named(name: &str) -> Option<Self> {
         let all = [Self::Simple, Self::Json, Self::Fields, Self::Table, Self::Protobuf];
         all.into_iter().find(|format| format.name() == name)
     }
@@ -38,7 +38,7 @@ impl Format {
 const WRAP_WIDTH: usize = 30;
 
 /// Renders an ASCII table.
-pub fn render_table<const N: usize>(
+pub(crate) fn render_table<const N: usize>(
     titles: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> Vec<u8> {

@@ -15,7 +15,7 @@ use quorate_common::to_stderr;
 const SYNC_INTERVAL_BYTES: usize = 16 << 20;
 
 /// A temporary file that is renamed by `finish`, and deleted if it is dropped earlier.
-pub struct PartialFile {
+pub(crate) struct PartialFile {
     file: File,
     part: PathBuf,
     path: PathBuf,
@@ -27,7 +27,7 @@ pub struct PartialFile {
 
 impl PartialFile {
     /// Creates the temporary file for `path`, readable only by its owner.
-    pub fn create(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn create(path: &Path) -> Result<Self, Failure> {
         let part = PathBuf::from(format!("{}.part", path.display()));
         let opened = open_exclusive(&part).and_then(|file| Ok((file.try_clone()?, file)));
         let (handle, file) = opened.map_err(|error| {
@@ -38,7 +38,7 @@ impl PartialFile {
     }
 
     /// Appends bytes.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.file.write_all(bytes).map_err(|error| self.failed(&error))?;
         self.unsynced += bytes.len();
         if self.unsynced >= SYNC_INTERVAL_BYTES
@@ -52,14 +52,14 @@ impl PartialFile {
     }
 
     /// Opens the temporary file for reading.
-    pub fn reopen(&self) -> Result<File, Failure> {
+    pub(crate) fn reopen(&self) -> Result<File, Failure> {
         let part = self.part.display();
         File::open(&self.part)
             .map_err(|error| output_error(format!("could not open {part} ({error})")))
     }
 
     /// Syncs the file, and durably renames it to its final path.
-    pub fn finish(mut self) -> Result<(), Failure> {
+    pub(crate) fn finish(mut self) -> Result<(), Failure> {
         let synced = self.thread.take().map_or(Ok(()), SyncThread::join);
         synced.and_then(|()| self.file.sync_all()).map_err(|error| self.failed(&error))?;
         let (part, path) = (self.part.display(), self.path.display());

@@ -76,7 +76,6 @@ impl Login {
     }
 
     /// Uses a token that another program has issued. Returns `None` unless it is printable ASCII.
-    #[doc(hidden)]
     pub fn of_token(token: &str) -> Option<Self> {
         let token = Token::new(token).ok().filter(|_| token.is_ascii())?;
         let state = Arc::new(Mutex::new(State { password: None, token: Some(token) }));

@@ -26,7 +26,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// A base URL, and the proxy to reach it through.
 #[derive(Clone)]
-pub struct Location {
+pub(crate) struct Location {
     url: String,
     path: String,
     server: Url,
@@ -41,7 +41,7 @@ struct Proxy {
 
 /// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Reply {
+pub(crate) struct Reply {
     /// The status code.
     pub status: StatusCode,
     /// The `X-Etcd-Index` header of etcd's v2 API.
@@ -52,7 +52,7 @@ pub struct Reply {
 
 impl Location {
     /// Checks the values of `--discovery` and `--discovery-proxy`.
-    pub fn new(url: &str, proxy: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn new(url: &str, proxy: Option<&str>) -> Result<Self, String> {
         let url = url.trim().trim_end_matches('/');
         let invalid = |reason: &str| format!("--discovery: \"{url}\" {reason}");
         let uri: Uri = url
@@ -70,17 +70,17 @@ impl Location {
     }
 
     /// Returns the base URL.
-    pub fn url(&self) -> &str {
+    pub(crate) fn url(&self) -> &str {
         &self.url
     }
 
     /// Returns the path of the base URL.
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
     /// Sends a request for a path under the base URL, with `form` as its body.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         subpath: &str,

@@ -15,7 +15,6 @@ use crate::platform;
 static SHORTAGES: AtomicU64 = AtomicU64::new(0);
 
 /// Returns whether the process or the system has no free descriptor, and counts that.
-#[doc(hidden)]
 pub fn note_shortage(error: &io::Error) -> bool {
     let is_shortage = matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
     SHORTAGES.fetch_add(is_shortage.into(), Ordering::Relaxed);
@@ -23,7 +22,6 @@ pub fn note_shortage(error: &io::Error) -> bool {
 }
 
 /// Returns how often this process has lacked a descriptor.
-#[doc(hidden)]
 pub fn shortages() -> u64 {
     SHORTAGES.load(Ordering::Relaxed)
 }

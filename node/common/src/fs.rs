@@ -50,7 +50,6 @@ fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
 }
 
 /// Creates a private file and unlinks it, so that closing it or a crash frees its space.
-#[doc(hidden)]
 pub fn create_unlinked(path: &Path) -> io::Result<File> {
     remove_if_there(path)?;
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;

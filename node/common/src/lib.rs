@@ -9,7 +9,6 @@ pub mod causes;
 pub mod clock;
 pub mod command_line;
 pub mod descriptors;
-#[doc(hidden)]
 pub mod diagnosis;
 pub mod fs;
 pub mod go;

@@ -187,7 +187,6 @@ impl Url {
     }
 
     /// Whether [`Self::resolve`] may have to query DNS.
-    #[doc(hidden)]
     pub fn has_host_name(&self) -> bool {
         !self.is_file() && self.host.parse::<IpAddr>().is_err()
     }
@@ -265,7 +264,6 @@ pub fn urls_are_equivalent(a: &[Url], b: &[Url]) -> bool {
 }
 
 /// Returns whether two lists have the same URLs as they were written, in any order.
-#[doc(hidden)]
 pub fn is_same_text(a: &[Url], b: &[Url]) -> bool {
     let sorted = |urls: &[Url]| {
         let mut texts: Vec<String> = urls.iter().map(Url::to_string).collect();
@@ -276,7 +274,6 @@ pub fn is_same_text(a: &[Url], b: &[Url]) -> bool {
 }
 
 /// Runs [`Url::resolve`] for all URLs concurrently.
-#[doc(hidden)]
 pub fn resolve_all(urls: &[Url]) -> Vec<Vec<SocketAddr>> {
     const MAX_THREADS: usize = 64;
     let mut resolved = Vec::new();

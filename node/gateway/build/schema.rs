@@ -10,7 +10,7 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 const PROTO: &str = "../../core/proto";
 
 /// Writes `schema.rs` to the build's output directory.
-pub fn generate() -> Result<(), Box<dyn Error>> {
+pub(crate) fn generate() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={PROTO}");
     let services = protox::compile(["rpc.proto", "lock.proto", "election.proto"], [PROTO])?;
     let pool = DescriptorPool::from_file_descriptor_set(services)?;

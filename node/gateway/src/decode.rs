@@ -32,7 +32,11 @@ const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIEN
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
 
 /// Transcodes the single object in `text`, and appends it to `out`.
-pub fn decode(text: &[u8], message: &'static Message, out: &mut Vec<u8>) -> serde_json::Result<()> {
+pub(crate) fn decode(
+    text: &[u8],
+    message: &'static Message,
+    out: &mut Vec<u8>,
+) -> serde_json::Result<()> {
     let mut json = serde_json::Deserializer::from_slice(text);
     Object { message, out }.deserialize(&mut json)?;
     json.end()

@@ -30,7 +30,7 @@ const DELIMITED: u64 = 2;
 const BASE64_CHUNK: usize = 3 << 13;
 
 /// Writes the responses of one call.
-pub struct Encoder {
+pub(crate) struct Encoder {
     method: &'static Method,
     /// Input that has not been transcoded yet.
     input: Bytes,
@@ -52,17 +52,17 @@ struct OpenMessage {
 }
 
 impl Encoder {
-    pub fn new(method: &'static Method) -> Self {
+    pub(crate) fn new(method: &'static Method) -> Self {
         Self { method, input: Bytes::new(), at: 0, open: Vec::new(), pending_bytes: None }
     }
 
     /// Whether all input is written and no message is unfinished.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.open.is_empty() && self.input.is_empty()
     }
 
     /// Appends input.
-    pub fn push(&mut self, bytes: Bytes) {
+    pub(crate) fn push(&mut self, bytes: Bytes) {
         if self.input.is_empty() {
             self.input = bytes;
             return;
@@ -75,7 +75,7 @@ impl Encoder {
 
     /// Transcodes input until `out` reaches the limit or a stream message ends. Some clients treat
     /// each body chunk as one message.
-    pub fn write(&mut self, limit: usize, out: &mut Vec<u8>) {
+    pub(crate) fn write(&mut self, limit: usize, out: &mut Vec<u8>) {
         while out.len() < limit && self.step(out).is_some() {
             if self.method.is_stream && self.open.is_empty() {
                 return;

@@ -6,7 +6,7 @@
 use serde::de::IgnoredAny;
 
 /// Returns `None` if `text` is not a JSON number, has a nonzero fraction, or overflows.
-pub fn parse(text: &str) -> Option<i128> {
+pub(crate) fn parse(text: &str) -> Option<i128> {
     serde_json::from_str::<IgnoredAny>(text).ok()?;
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));

@@ -24,10 +24,8 @@ mod responses;
 mod schema;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
 pub mod version;
 
-#[doc(hidden)]
 pub use self::{
     call::Call,
     frame_limit::{FrameLimit, FramePermit},

@@ -66,7 +66,7 @@ pub fn is_gateway_path(path: &str) -> bool {
 }
 
 /// Returns the gRPC method for a path.
-pub fn method(path: &str) -> Option<&'static Method> {
+pub(crate) fn method(path: &str) -> Option<&'static Method> {
     let call = strip_version(path)?;
     let (_, method) = PATHS.iter().find(|(path, _)| *path == call)?;
     Method::at(method)

@@ -50,7 +50,7 @@ struct JsonBody {
 }
 
 /// Waits for the start of a response, and transcodes it to JSON. A stream fails at `deadline`.
-pub async fn transcode(
+pub(crate) async fn transcode(
     response: Response<Body>,
     method: &'static Method,
     deadline: Option<Instant>,
@@ -109,12 +109,12 @@ pub fn rejection(status: &Status) -> Response<Body> {
     failure(status, false)
 }
 
-pub fn deadline_exceeded() -> Status {
+pub(crate) fn deadline_exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }
 
 /// Builds an error response.
-pub fn failure(status: &Status, is_stream: bool) -> Response<Body> {
+pub(crate) fn failure(status: &Status, is_stream: bool) -> Response<Body> {
     let error = describe(status);
     let error = if is_stream { json!({ "error": error }) } else { error };
     json_response(http_status(status.code()), Body::new(Full::new(Bytes::from(error.to_string()))))

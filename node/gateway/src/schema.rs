@@ -7,7 +7,7 @@ include!(concat!(env!("OUT_DIR"), "/schema.rs"));
 
 /// A method of a gRPC service.
 #[derive(Debug)]
-pub struct Method {
+pub(crate) struct Method {
     /// The full path, such as `/etcdserverpb.KV/Put`.
     pub path: &'static str,
     /// The request type.
@@ -22,14 +22,14 @@ pub struct Method {
 
 /// A protobuf message type.
 #[derive(Debug)]
-pub struct Message {
+pub(crate) struct Message {
     /// The fields, sorted by number.
     pub fields: &'static [Field],
 }
 
 /// A field of a message.
 #[derive(Debug)]
-pub struct Field {
+pub(crate) struct Field {
     /// The protobuf field number.
     pub number: u32,
     /// The name in the `.proto` file, such as `range_end`. Responses use this spelling.
@@ -46,7 +46,7 @@ pub struct Field {
 
 /// The type of a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A boolean.
     Bool,
     /// A signed 32-bit integer.
@@ -70,26 +70,26 @@ pub enum Kind {
 
 impl Method {
     /// Looks up a method by path.
-    pub fn at(path: &str) -> Option<&'static Self> {
+    pub(crate) fn at(path: &str) -> Option<&'static Self> {
         METHODS.iter().find(|method| method.path == path)
     }
 }
 
 impl Message {
     /// Returns the message type at this index of the generated table.
-    pub fn at(index: usize) -> &'static Self {
+    pub(crate) fn at(index: usize) -> &'static Self {
         &MESSAGES[index]
     }
 
     /// Looks up a field by number.
-    pub fn field(&self, number: u32) -> Option<&'static Field> {
+    pub(crate) fn field(&self, number: u32) -> Option<&'static Field> {
         self.fields.iter().find(|field| field.number == number)
     }
 }
 
 /// Returns all methods, so that a test can check their paths.
 #[cfg(test)]
-pub fn methods() -> impl Iterator<Item = &'static Method> {
+pub(crate) fn methods() -> impl Iterator<Item = &'static Method> {
     METHODS.iter()
 }
 

@@ -7,19 +7,19 @@ use quorate_core::types::Ticks;
 
 /// A monotonic clock for the core's state machines.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock(Instant);
+pub(crate) struct Clock(Instant);
 
 impl Clock {
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self(Instant::now())
     }
 
-    pub fn now(self) -> Ticks {
+    pub(crate) fn now(self) -> Ticks {
         ticks(self.0.elapsed())
     }
 }
 
 /// Converts a duration to ticks.
-pub fn ticks(time: std::time::Duration) -> Ticks {
+pub(crate) fn ticks(time: std::time::Duration) -> Ticks {
     Ticks(u64::try_from(time.as_nanos() / TICK.as_nanos()).unwrap_or(u64::MAX))
 }

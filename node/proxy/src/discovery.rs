@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 /// Where endpoints are looked up instead.
 #[derive(Args, Debug)]
-pub struct DiscoveryFlags {
+pub(crate) struct DiscoveryFlags {
     /// Domain whose DNS SRV records list the endpoints
     #[arg(long, value_name = "DOMAIN", default_value = "", hide_default_value = true)]
     pub discovery_srv: String,
@@ -44,7 +44,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Discovers the endpoints if `--discovery-srv` is set. `trusted` is the CA file for their
 /// certificates.
-pub fn discover(
+pub(crate) fn discover(
     flags: &DiscoveryFlags,
     trusted: Option<PathBuf>,
 ) -> Result<Option<Vec<Endpoint>>, String> {

@@ -13,13 +13,13 @@ use crate::grpc::GrpcProxyFlags;
 /// TCP proxy that forwards client connections to available members
 #[derive(Parser, Debug)]
 #[command(args_override_self = true)]
-pub struct GatewayLine {
+pub(crate) struct GatewayLine {
     #[command(subcommand)]
     pub command: Option<GatewayCommand>,
 }
 
 #[derive(Subcommand, Debug)]
-pub enum GatewayCommand {
+pub(crate) enum GatewayCommand {
     /// Start the gateway
     Start(GatewayFlags),
 }
@@ -27,20 +27,20 @@ pub enum GatewayCommand {
 /// gRPC proxy that caches reads and coalesces watches and lease renewals
 #[derive(Parser, Debug)]
 #[command(args_override_self = true)]
-pub struct GrpcProxyLine {
+pub(crate) struct GrpcProxyLine {
     #[command(subcommand)]
     pub command: Option<GrpcProxyCommand>,
 }
 
 #[derive(Subcommand, Debug)]
-pub enum GrpcProxyCommand {
+pub(crate) enum GrpcProxyCommand {
     /// Start the gRPC proxy
     Start(Box<GrpcProxyFlags>),
 }
 
 #[derive(Args, Debug)]
 #[command(args_override_self = true)]
-pub struct GatewayFlags {
+pub(crate) struct GatewayFlags {
     /// Address to listen on for client connections
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     pub listen_addr: String,

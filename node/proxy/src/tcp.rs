@@ -40,7 +40,7 @@ struct Gateway {
 }
 
 /// Runs the gateway until SIGTERM or SIGINT.
-pub fn run(flags: &GatewayFlags) -> Result<(), String> {
+pub(crate) fn run(flags: &GatewayFlags) -> Result<(), String> {
     let listen_addresses = resolve(&listen_address(&flags.listen_addr), "--listen-addr")?;
     let found = discovery::discover(&flags.discovery, flags.trusted_ca_file.clone())?;
     let given = || flags.endpoints.iter().map(|address| Endpoint::new(address)).collect();

@@ -22,7 +22,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 const FILES_PER_TABLE: usize = 4;
 
 /// An error that may come from the operating system.
-pub trait MaybeIo {
+pub(crate) trait MaybeIo {
     fn as_io(&self) -> Option<&io::Error>;
 }
 
@@ -42,7 +42,7 @@ impl MaybeIo for fjall::Error {
 }
 
 /// Runs `operation`, and repeats it for as long as it fails for lack of a descriptor.
-pub fn retry<T, E: MaybeIo>(mut operation: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+pub(crate) fn retry<T, E: MaybeIo>(mut operation: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     loop {
         let result = operation();
         match result.as_ref().err().and_then(E::as_io) {
@@ -56,7 +56,7 @@ pub fn retry<T, E: MaybeIo>(mut operation: impl FnMut() -> Result<T, E>) -> Resu
 
 /// Waits until there are descriptors for writing a table in `directory`. fjall cannot repeat a
 /// flush or merge that has failed, so none is started during a shortage.
-pub fn wait_for_free_descriptors(directory: &Path) {
+pub(crate) fn wait_for_free_descriptors(directory: &Path) {
     let open = || (0..FILES_PER_TABLE).map(|_| File::open(directory));
     // The write itself reports any other error.
     let _ = retry(|| open().collect::<io::Result<Vec<File>>>());

@@ -22,7 +22,7 @@ static ZEROS: [u8; 4096] = [0; 4096];
 
 /// A directory in which planned file operations are executed.
 #[derive(Debug)]
-pub struct Disk {
+pub(crate) struct Disk {
     directory: PathBuf,
     /// Open files by name.
     open: BTreeMap<String, File>,
@@ -30,19 +30,19 @@ pub struct Disk {
 
 /// The error message of a failed file operation.
 #[derive(Debug)]
-pub struct FileOpError(String, io::Error);
+pub(crate) struct FileOpError(String, io::Error);
 
 impl Disk {
-    pub fn new(directory: &Path) -> Self {
+    pub(crate) fn new(directory: &Path) -> Self {
         Self { directory: directory.to_owned(), open: BTreeMap::new() }
     }
 
-    pub fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// Executes one operation. When it returns, a sync is durable.
-    pub fn execute(&mut self, op: &FileOp) -> Result<(), FileOpError> {
+    pub(crate) fn execute(&mut self, op: &FileOp) -> Result<(), FileOpError> {
         let result = match op {
             FileOp::Create { name, size, filled } => self.create(name, *size, *filled),
             FileOp::Write { name, offset, bytes } => {
@@ -95,7 +95,7 @@ impl Disk {
 
     /// Opens the file that `op` is about to remove. Returns `None` for other operations or on
     /// failure.
-    pub fn open_removed_by(&self, op: &FileOp) -> Option<File> {
+    pub(crate) fn open_removed_by(&self, op: &FileOp) -> Option<File> {
         let FileOp::Remove { name } = op else { return None };
         File::open(self.directory.join(name)).ok()
     }
@@ -112,13 +112,13 @@ impl Disk {
 
     /// Closes all files but the last two. Names sort in WAL order, so the others are no longer
     /// written.
-    pub fn close_old(&mut self) {
+    pub(crate) fn close_old(&mut self) {
         while self.open.len() > 2 {
             self.open.pop_first();
         }
     }
 
-    pub fn close_all(&mut self) {
+    pub(crate) fn close_all(&mut self) {
         self.open.clear();
     }
 }

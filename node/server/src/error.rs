@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 /// An underlying error of any type.
-pub type Cause = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why a member did not start, or why it stopped. The message names the cause and the remedy.
 #[derive(Clone)]
@@ -113,7 +113,7 @@ impl std::error::Error for Error {
 }
 
 /// Assigns a class to an internal error.
-pub trait Classify<T> {
+pub(crate) trait Classify<T> {
     fn or_kind(self, kind: ErrorKind) -> Result<T, Error>;
 }
 

@@ -11,10 +11,10 @@ use quorate_core::store::ReadAt;
 
 /// A file that is open for reading. Clones share its descriptor.
 #[derive(Clone)]
-pub struct SharedFile(Arc<File>);
+pub(crate) struct SharedFile(Arc<File>);
 
 impl SharedFile {
-    pub fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         Ok(Self(Arc::new(File::open(path)?)))
     }
 }

@@ -37,7 +37,7 @@ pub struct ProcessHooks {
 
 /// The life cycle of a member. It only advances.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub enum Phase {
+pub(crate) enum Phase {
     #[default]
     Loading,
     Running,
@@ -49,7 +49,7 @@ pub enum Phase {
 
 /// The state that a member's threads share with its handle.
 #[derive(Debug, Default)]
-pub struct Supervisor {
+pub(crate) struct Supervisor {
     pub hooks: Option<ProcessHooks>,
     phase: watch::Sender<Phase>,
     has_failed: AtomicBool,
@@ -59,37 +59,37 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    pub fn new(hooks: Option<ProcessHooks>) -> Arc<Self> {
+    pub(crate) fn new(hooks: Option<ProcessHooks>) -> Arc<Self> {
         Arc::new(Self { hooks, ..Self::default() })
     }
 
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         *self.phase.borrow()
     }
 
-    pub fn advance(&self, to: Phase) {
+    pub(crate) fn advance(&self, to: Phase) {
         self.phase.send_modify(|phase| *phase = to.max(*phase));
     }
 
     /// Waits until the member is in `phase` or a later one.
-    pub async fn reached(&self, phase: Phase) {
+    pub(crate) async fn reached(&self, phase: Phase) {
         // This cannot fail, because `self` owns the sender.
         let _ = self.phase.subscribe().wait_for(|current| *current >= phase).await;
     }
 
-    pub fn result(&self) -> Result<(), Error> {
+    pub(crate) fn result(&self) -> Result<(), Error> {
         self.error.get().cloned().map_or(Ok(()), Err)
     }
 
     /// Stops the member. `error` runs only for the first failure, and later ones wait for it.
-    pub fn record(&self, error: impl FnOnce() -> Error) {
+    pub(crate) fn record(&self, error: impl FnOnce() -> Error) {
         self.error.get_or_init(error);
         self.has_failed.store(true, Ordering::Release);
         self.advance(Phase::Failed);
     }
 
     /// Makes the calling thread one of this member's and runs `work`. A panic stops the member.
-    pub fn run(self: &Arc<Self>, work: impl FnOnce()) {
+    pub(crate) fn run(self: &Arc<Self>, work: impl FnOnce()) {
         self.adopt_thread();
         if catch_unwind(AssertUnwindSafe(work)).is_err() {
             self.record(panicked);
@@ -97,7 +97,7 @@ impl Supervisor {
     }
 
     /// Starts a runtime whose threads belong to this member.
-    pub fn runtime(self: &Arc<Self>, name: &str, workers: usize) -> Result<Runtime, Error> {
+    pub(crate) fn runtime(self: &Arc<Self>, name: &str, workers: usize) -> Result<Runtime, Error> {
         let supervisor = Arc::clone(self);
         runtime::Builder::new_multi_thread()
             .worker_threads(workers)
@@ -109,7 +109,7 @@ impl Supervisor {
     }
 
     /// Waits for all threads from [`spawn`], including those that start in the meantime.
-    pub fn join(&self) {
+    pub(crate) fn join(&self) {
         let next = || self.threads.lock().pop();
         while let Some(thread) = next() {
             // `run` has recorded any panic.
@@ -118,7 +118,7 @@ impl Supervisor {
     }
 
     /// Sends `message` to systemd, unless the member is embedded.
-    pub fn notify(&self, message: &str) {
+    pub(crate) fn notify(&self, message: &str) {
         if self.hooks.is_some() {
             systemd::notify(message);
         }
@@ -137,7 +137,7 @@ fn current() -> Option<Arc<Supervisor>> {
 }
 
 /// Starts another thread of the calling thread's member.
-pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> {
+pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> {
     let supervisor = current().expect("only a member starts threads");
     let shared = Arc::clone(&supervisor);
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || shared.run(work));
@@ -149,17 +149,17 @@ pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Err
 }
 
 /// Stops the calling thread's member with a fatal error.
-pub fn fail(kind: ErrorKind, message: impl std::fmt::Display) -> ! {
+pub(crate) fn fail(kind: ErrorKind, message: impl std::fmt::Display) -> ! {
     fail_with(kind.with(message))
 }
 
 /// Like [`fail`], for an error that has a source.
-pub fn fail_with(error: Error) -> ! {
+pub(crate) fn fail_with(error: Error) -> ! {
     fail_after(|| (), error)
 }
 
 /// Like [`fail`]. Errors that `cleanup` causes on other threads do not replace `error`.
-pub fn fail_after(cleanup: impl FnOnce(), error: Error) -> ! {
+pub(crate) fn fail_after(cleanup: impl FnOnce(), error: Error) -> ! {
     let Some(supervisor) = current() else { panic!("{error}") };
     supervisor.record(|| {
         cleanup();
@@ -173,7 +173,7 @@ pub fn fail_after(cleanup: impl FnOnce(), error: Error) -> ! {
 
 /// Unwinds if the calling thread's member has failed.
 #[inline]
-pub fn check() {
+pub(crate) fn check() {
     let has_failed = |supervisor: &Arc<Supervisor>| supervisor.has_failed.load(Ordering::Acquire);
     // Unwinding from a destructor during a panic would abort the process.
     if CURRENT.with(|current| current.get().is_some_and(has_failed)) && !thread::panicking() {
@@ -188,14 +188,14 @@ fn unwind() -> ! {
 }
 
 /// Reports the size of the keyspace to the process.
-pub fn report_store_size(bytes: u64) {
+pub(crate) fn report_store_size(bytes: u64) {
     if let Some(hooks) = current().and_then(|supervisor| supervisor.hooks) {
         (hooks.on_store_size)(bytes);
     }
 }
 
 /// Stops the member if a panic drops it. Tokio would catch the panic and keep running.
-pub struct PanicGuard;
+pub(crate) struct PanicGuard;
 
 impl Drop for PanicGuard {
     fn drop(&mut self) {
@@ -208,7 +208,7 @@ impl Drop for PanicGuard {
 }
 
 /// Wraps a task that the member cannot run without, so that its panic stops the member.
-pub async fn critical<T>(task: impl Future<Output = T>) -> T {
+pub(crate) async fn critical<T>(task: impl Future<Output = T>) -> T {
     let _guard = PanicGuard;
     task.await
 }

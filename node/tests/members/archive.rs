@@ -15,30 +15,30 @@ use crate::ctl_revert::{ctl, grant, revision};
 use crate::snapshot::compacted_index;
 
 /// A destination, and the environment that members and tools need for it.
-pub struct Archive {
+pub(crate) struct Archive {
     pub url: String,
     pub variables: Vec<(&'static str, String)>,
     pub scratch: TempDir,
 }
 
 impl Archive {
-    pub fn local() -> Self {
+    pub(crate) fn local() -> Self {
         let scratch = tempfile::tempdir().unwrap();
         let url = format!("{}/new/archive", scratch.path().display());
         Self { url, variables: Vec::new(), scratch }
     }
 
-    pub fn configure(&self, member: Server) -> Server {
+    pub(crate) fn configure(&self, member: Server) -> Server {
         member.with(&format!("--backup-url={}", self.url)).with("--backup-max-lag=50ms")
     }
 
-    pub fn command(&self, member: &Server) -> Command {
+    pub(crate) fn command(&self, member: &Server) -> Command {
         let mut command = member.command();
         command.envs(self.variables.clone());
         command
     }
 
-    pub fn run_member(&self, flags: &[&str]) -> Server {
+    pub(crate) fn run_member(&self, flags: &[&str]) -> Server {
         let member = self.configure(Server::single());
         let mut member = flags.iter().fold(member, |member, flag| member.with(flag));
         member.run_command(self.command(&member));
@@ -46,7 +46,7 @@ impl Archive {
     }
 
     /// Runs `utl archive` in the scratch directory, and returns stdout followed by stderr.
-    pub fn utl(&self, expected_code: i32, line: &str) -> String {
+    pub(crate) fn utl(&self, expected_code: i32, line: &str) -> String {
         let (mut command, mut words) = (quorate(), line.split_whitespace());
         command.args(["utl", "archive", words.next().unwrap(), &self.url]).args(words);
         command.envs(self.variables.clone()).current_dir(&self.scratch);
@@ -55,13 +55,13 @@ impl Archive {
         output
     }
 
-    pub fn generations(&self) -> Vec<Value> {
+    pub(crate) fn generations(&self) -> Vec<Value> {
         let list: Value = serde_json::from_str(&self.utl(0, "list -w json")).unwrap();
         list["generations"].as_array().unwrap().clone()
     }
 
     /// Exports with these flags, and starts a member from the result.
-    pub fn restore(&self, flags: &str) -> Server {
+    pub(crate) fn restore(&self, flags: &str) -> Server {
         self.utl(0, &format!("export out.db {flags}"));
         self.restore_with(quorate().arg("utl"), Server::single())
     }
@@ -79,22 +79,22 @@ impl Archive {
     }
 }
 
-pub fn metric(member: &Server, name: &str) -> f64 {
+pub(crate) fn metric(member: &Server, name: &str) -> f64 {
     let (page, name) = (member.get("/metrics").1, format!("quorate_backup_{name} "));
     page.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
 }
 
 /// Waits until the archive has everything that the member has applied.
-pub fn wait_archived(member: &Server) {
+pub(crate) fn wait_archived(member: &Server) {
     wait("the archive", || (metric(member, "unarchived_age_seconds") == 0.0).then_some(()));
 }
 
-pub fn wait_for_log(member: &Server, text: &str) {
+pub(crate) fn wait_for_log(member: &Server, text: &str) {
     wait(text, || member.log().contains(text).then_some(()));
 }
 
 #[track_caller]
-pub fn assert_contains(text: &str, part: &str) {
+pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in: {text}");
 }
 

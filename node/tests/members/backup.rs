@@ -8,7 +8,7 @@ use crate::common::etcd::Release;
 use crate::common::{Server, quorate, run_to_exit};
 
 /// Runs a command that must succeed, and returns its output.
-pub fn checked_output(program: &[&str], endpoint: &str, line: &str) -> String {
+pub(crate) fn checked_output(program: &[&str], endpoint: &str, line: &str) -> String {
     let mut command = Command::new(program[0]);
     command.args(&program[1..]).env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", endpoint);
     let (code, text) = run_to_exit({
@@ -20,7 +20,7 @@ pub fn checked_output(program: &[&str], endpoint: &str, line: &str) -> String {
 }
 
 /// Writes test data: overwritten, large and deleted keys, a compaction, a lease, users and roles.
-pub fn fill(endpoint: &str) {
+pub(crate) fn fill(endpoint: &str) {
     let ctl = |line: &str| checked_output(&["etcdctl"], endpoint, line);
     // Our own client starts in a third of the time.
     let own = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
@@ -46,7 +46,7 @@ pub fn fill(endpoint: &str) {
 
 /// Returns the state that a restore must preserve: key-values at two revisions, auth data, the hash
 /// and a lease's keys.
-pub fn content(endpoint: &str) -> Vec<String> {
+pub(crate) fn content(endpoint: &str) -> Vec<String> {
     let ctl = |line: &str| checked_output(&["etcdctl"], endpoint, line);
     let kvs = |line: &str| {
         let text = ctl(&format!("{line} -w json"));
@@ -68,7 +68,7 @@ pub fn content(endpoint: &str) -> Vec<String> {
 }
 
 /// Restores a backup with etcd's tool, and starts etcd on it.
-pub fn restored(release: &Release, file: &Path) -> Server {
+pub(crate) fn restored(release: &Release, file: &Path) -> Server {
     let mut etcd = Server::single().into_program(&release.server);
     let mut restore = Command::new(&release.tool);
     restore.env("ETCDCTL_API", "3").args(["snapshot", "restore"]).arg(file);

@@ -11,14 +11,14 @@ use crate::common::{Server, quorate, run_to_exit, wait};
 use crate::ctl_status::wait_for_status;
 
 /// Starts a member through `wrapper`, which must end by executing it in the same process.
-pub fn start_in(member: &mut Server, wrapper: &[&str]) {
+pub(crate) fn start_in(member: &mut Server, wrapper: &[&str]) {
     let (server, mut command) = (member.command(), Command::new(wrapper[0]));
     command.args(&wrapper[1..]).arg(server.get_program()).args(server.get_args());
     member.start_with(&mut command);
 }
 
 /// Returns whether a tmpfs can be mounted. If not, prints that `test` is skipped.
-pub fn can_mount(test: &str) -> bool {
+pub(crate) fn can_mount(test: &str) -> bool {
     let mount =
         Command::new("unshare").args(["-rm", "mount", "-t", "tmpfs", "tmpfs", "/tmp"]).output();
     let can_mount = mount.is_ok_and(|output| output.status.success());

@@ -25,7 +25,7 @@ fn identity(member: &Server) -> String {
 }
 
 /// Waits until every member has recorded the current start of all others. Returns their records.
-pub fn recorded(members: &[Server]) -> Vec<String> {
+pub(crate) fn recorded(members: &[Server]) -> Vec<String> {
     wait("the members to record each other", || {
         let files: Vec<String> = members.iter().map(identity).collect();
         let is_known = |file: &String| {

@@ -9,7 +9,7 @@ use quorate_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use crate::common::etcd::Release;
 use crate::common::{Server, quorate, run_to_exit};
 
-pub fn command(server: &Server, line: &str) -> Command {
+pub(crate) fn command(server: &Server, line: &str) -> Command {
     let mut command = quorate();
     command.args(["ctl", "--command-timeout=30s", "--dial-timeout=30s"]);
     command.args(["--endpoints", &server.client_url]).args(line.split(' '));
@@ -17,7 +17,7 @@ pub fn command(server: &Server, line: &str) -> Command {
 }
 
 /// Runs commands that are separated by semicolons and must succeed. Returns their output.
-pub fn ctl(server: &Server, lines: &str) -> String {
+pub(crate) fn ctl(server: &Server, lines: &str) -> String {
     let run = |line| {
         let (code, output) = run_to_exit(command(server, line));
         assert_eq!(code, Some(0), "{line}: {output}");
@@ -26,12 +26,12 @@ pub fn ctl(server: &Server, lines: &str) -> String {
     lines.split("; ").map(run).collect()
 }
 
-pub fn revision(server: &Server) -> i64 {
+pub(crate) fn revision(server: &Server) -> i64 {
     let response: serde_json::Value = serde_json::from_str(&ctl(server, "get x -w json")).unwrap();
     response["header"]["revision"].as_i64().unwrap()
 }
 
-pub fn grant(server: &Server) -> String {
+pub(crate) fn grant(server: &Server) -> String {
     ctl(server, "lease grant 3600").split(' ').nth(1).unwrap().to_owned()
 }
 

@@ -31,7 +31,7 @@ fn wait_for(command: impl Fn() -> Command, code: i32, expected: &str) -> String 
     })
 }
 
-pub fn wait_for_status(member: &Server, code: i32, expected: &str) -> String {
+pub(crate) fn wait_for_status(member: &Server, code: i32, expected: &str) -> String {
     wait_for(|| ctl(member, "status"), code, expected)
 }
 

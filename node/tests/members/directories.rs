@@ -94,7 +94,7 @@ fn bootstrap_flags_have_no_effect_on_an_initialized_member() {
     }
 }
 
-pub fn copy_all(from: &Path, to: &Path) {
+pub(crate) fn copy_all(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();

@@ -53,7 +53,7 @@ on!(users);
 on!(locks);
 
 /// Returns the message of an expected gRPC error.
-pub fn error_message<T: std::fmt::Debug>(response: Result<T, Error>) -> String {
+pub(crate) fn error_message<T: std::fmt::Debug>(response: Result<T, Error>) -> String {
     match response.unwrap_err() {
         Error::GRpcStatus(status) => status.message().to_owned(),
         other => panic!("{other}"),
@@ -65,7 +65,7 @@ mod calls {
 
     type TestResult = Result<(), Error>;
 
-    pub async fn keys(mut client: Client) -> TestResult {
+    pub(crate) async fn keys(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         client.put("b", "2", None).await?;
         let again = client.put("a", "3", Some(PutOptions::new().with_prev_key())).await?;
@@ -90,7 +90,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn transactions(mut client: Client) -> TestResult {
+    pub(crate) async fn transactions(mut client: Client) -> TestResult {
         client.put("a", "1", None).await?;
         client.put("b", "1", None).await?;
         let txn = |expected: &str| {
@@ -129,7 +129,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn compaction(mut client: Client) -> TestResult {
+    pub(crate) async fn compaction(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         let second = client.put("a", "2", None).await?.header().unwrap().revision();
         client.compact(second, Some(CompactionOptions::new().with_physical())).await?;
@@ -143,7 +143,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn watches(mut client: Client) -> TestResult {
+    pub(crate) async fn watches(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         let options = WatchOptions::new().with_watch_id(7).with_prev_key().with_prefix();
         let mut stream = client.watch("a", Some(options)).await?;
@@ -184,7 +184,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn leases(mut client: Client) -> TestResult {
+    pub(crate) async fn leases(mut client: Client) -> TestResult {
         let id = client.lease_grant(60, None).await?.id();
         client.put("a", "1", Some(PutOptions::new().with_lease(id))).await?;
         let keys = Some(LeaseTimeToLiveOptions::new().with_keys());
@@ -210,7 +210,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn members(mut client: Client) -> TestResult {
+    pub(crate) async fn members(mut client: Client) -> TestResult {
         let status = client.status().await?;
         let members = client.member_list().await?;
         let member = &members.members()[0];
@@ -222,7 +222,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn hashes(mut client: Client) -> TestResult {
+    pub(crate) async fn hashes(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         let hash = client.hash_kv(0).await?.hash();
         client.put("a", "2", None).await?;
@@ -233,7 +233,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn locks(mut client: Client) -> TestResult {
+    pub(crate) async fn locks(mut client: Client) -> TestResult {
         let key = client.lock("lock", None).await?.key().to_vec();
         assert_eq!(client.get(key.clone(), None).await?.count(), 1);
         client.unlock(key).await?;
@@ -246,7 +246,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn users(mut client: Client) -> TestResult {
+    pub(crate) async fn users(mut client: Client) -> TestResult {
         client.user_add("root", "root's", None).await?;
         client.user_grant_role("root", "root").await?;
         client.user_add("ann", "first", None).await?;

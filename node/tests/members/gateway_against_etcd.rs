@@ -201,7 +201,7 @@ fn camel(name: &str) -> String {
 }
 
 /// Removes the header fields that differ between clusters.
-pub fn without_cluster_fields(value: Value) -> Value {
+pub(crate) fn without_cluster_fields(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
             let cluster_specific = ["cluster_id", "member_id", "raft_term"];

@@ -13,7 +13,7 @@ use crate::common::{Client, Server, files, wait};
 
 /// The limit on the member's writable memory, including thread stacks and untouched pages.
 const CAP_KIB: u64 = 512 << 10;
-pub const KEYS: usize = 48;
+pub(crate) const KEYS: usize = 48;
 const VALUE: usize = 500_000;
 
 fn run_capped(member: &mut Server) {
@@ -24,12 +24,12 @@ fn run_capped(member: &mut Server) {
     member.run_command(shell);
 }
 
-pub fn value(n: usize) -> String {
+pub(crate) fn value(n: usize) -> String {
     format!("{n:02}").repeat(VALUE / 2)
 }
 
 /// Starts a member with 24 MB of values, none of which is in memory.
-pub async fn evicted(response_bytes: usize) -> (Server, Client) {
+pub(crate) async fn evicted(response_bytes: usize) -> (Server, Client) {
     let responses = format!("--response-memory-bytes={response_bytes}");
     let mut member = Server::single().with("--value-cache-bytes=0").with(&responses);
     run_capped(&mut member);
@@ -42,19 +42,19 @@ pub async fn evicted(response_bytes: usize) -> (Server, Client) {
     (member, client)
 }
 
-pub fn all() -> RangeRequest {
+pub(crate) fn all() -> RangeRequest {
     RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
 /// Stores keys of 700 kB. Returns their list, which must reserve its full size.
-pub async fn long_keys(client: &Client, count: usize) -> RangeRequest {
+pub(crate) async fn long_keys(client: &Client, count: usize) -> RangeRequest {
     for n in 0..count {
         client.put(&format!("x{n}{}", "x".repeat(700_000)), "").await.unwrap();
     }
     RangeRequest { key: "x".into(), range_end: "y".into(), keys_only: true, ..Default::default() }
 }
 
-pub fn delete_all(prev_kv: bool) -> DeleteRangeRequest {
+pub(crate) fn delete_all(prev_kv: bool) -> DeleteRangeRequest {
     DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv }
 }
 
@@ -63,19 +63,19 @@ fn txn(operations: impl IntoIterator<Item = Op>) -> TxnRequest {
     TxnRequest { success, ..Default::default() }
 }
 
-pub fn assert_whole(response: &RangeResponse) {
+pub(crate) fn assert_whole(response: &RangeResponse) {
     assert!(response.kvs.iter().map(|kv| kv.value.clone()).eq((0..KEYS).map(value)));
 }
 
 /// Sends a request on its own connection, and reads nothing.
-pub async fn send(member: &Server, method: &str, request: &impl Message) -> Stream {
+pub(crate) async fn send(member: &Server, method: &str, request: &impl Message) -> Stream {
     let mut stream = Connection::open(&member.client_url).await.stream(method).await;
     stream.send(request);
     stream.finish();
     stream
 }
 
-pub async fn watch(member: &Server, end: &'static str, prev_kv: bool) -> Stream {
+pub(crate) async fn watch(member: &Server, end: &'static str, prev_kv: bool) -> Stream {
     let (key, range_end) = ("k".into(), end.into());
     let create = WatchCreateRequest { key, range_end, prev_kv, ..Default::default() };
     let mut stream = Connection::open(&member.client_url).await.stream("Watch/Watch").await;

@@ -16,7 +16,7 @@ use crate::common::{Client, SOON, Server, http_post_with, quorate, run_to_exit, 
 
 /// Runs a `ctl` command against the running members, asserts that it succeeds, and returns its
 /// output.
-pub fn ctl(members: &[Server], line: &str) -> String {
+pub(crate) fn ctl(members: &[Server], line: &str) -> String {
     let (code, text) = run_to_exit(ctl_command(quorate(), &["ctl"], members, line));
     assert_eq!(code, Some(0), "{line}: {text}");
     text
@@ -37,7 +37,7 @@ fn setting(printed: &str, name: &str) -> String {
 }
 
 /// Adds a member and starts it.
-pub fn grow(members: &mut Vec<Server>, name: &str, flags: &str) {
+pub(crate) fn grow(members: &mut Vec<Server>, name: &str, flags: &str) {
     let mut added = Server::joining(name, |peer| {
         let printed = ctl(members, &format!("member add {name} --peer-urls={peer} {flags}"));
         assert_eq!(setting(&printed, "ETCD_INITIAL_CLUSTER_STATE"), "existing");
@@ -48,7 +48,7 @@ pub fn grow(members: &mut Vec<Server>, name: &str, flags: &str) {
 }
 
 /// Returns a member's ID in hexadecimal.
-pub async fn id_of(member: &Server) -> String {
+pub(crate) async fn id_of(member: &Server) -> String {
     let status = member.client().await.status().await.unwrap();
     format!("{:x}", status.header.unwrap().member_id)
 }

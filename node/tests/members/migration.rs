@@ -14,12 +14,12 @@ use crate::common::writers::Writers;
 use crate::common::{Server, run_to_exit, wait};
 use crate::restore::{path_str, restore, utl, utl_ok};
 
-pub fn releases(test: &str) -> impl Iterator<Item = Release> {
+pub(crate) fn releases(test: &str) -> impl Iterator<Item = Release> {
     Release::installed(test).into_iter().chain(Release::three_five(test))
 }
 
 /// Runs `etcdctl member ..`, and returns the ID that it prints if it succeeds.
-pub fn change(etcd: &Server, line: &str) -> Option<String> {
+pub(crate) fn change(etcd: &Server, line: &str) -> Option<String> {
     let mut command = Command::new("etcdctl");
     command.args(["--endpoints", &etcd.client_url, "member"]).args(line.split(' '));
     let (code, output) = run_to_exit(command);
@@ -130,7 +130,7 @@ async fn stop_and_save(members: &mut [Server]) -> (PathBuf, Vec<String>) {
     (backups.max().unwrap().1, writers.stop().await)
 }
 
-pub async fn assert_has_keys(server: &Server, acknowledged: &[String]) {
+pub(crate) async fn assert_has_keys(server: &Server, acknowledged: &[String]) {
     let all = server.client().await.all().await.kvs;
     let keys: BTreeSet<_> = all.iter().map(|kv| &kv.key[..]).collect();
     assert_eq!(acknowledged.iter().find(|key| !keys.contains(key.as_bytes())), None);

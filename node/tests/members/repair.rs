@@ -14,7 +14,7 @@ use crate::directories::copy_all;
 use crate::membership::{ctl, id_of};
 
 /// Starts three members, and writes until all have truncated their Raft logs.
-pub async fn with_truncated_logs() -> Vec<Server> {
+pub(crate) async fn with_truncated_logs() -> Vec<Server> {
     let members = started(&["--snapshot-count=20", "--snapshot-catchup-entries=5"]);
     let client = members[leader(&members).await].client().await;
     for key in 0..200 {

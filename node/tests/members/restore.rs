@@ -9,25 +9,25 @@ use crate::common::etcd::{Release, is_installed};
 use crate::common::{Server, http_post_with, quorate, run_to_exit};
 
 /// Runs `quorate utl` and returns its exit code and output.
-pub fn utl<'a>(line: impl IntoIterator<Item = &'a str>) -> (Option<i32>, String) {
+pub(crate) fn utl<'a>(line: impl IntoIterator<Item = &'a str>) -> (Option<i32>, String) {
     let mut command = quorate();
     command.arg("utl").args(line);
     run_to_exit(command)
 }
 
 /// Runs `quorate utl`, asserts that it succeeds, and returns its output.
-pub fn utl_ok<'a>(line: impl IntoIterator<Item = &'a str>) -> String {
+pub(crate) fn utl_ok<'a>(line: impl IntoIterator<Item = &'a str>) -> String {
     let (code, text) = utl(line);
     assert_eq!(code, Some(0), "{text}");
     text
 }
 
-pub fn path_str(path: &Path) -> &str {
+pub(crate) fn path_str(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
 /// Restores a backup into the data directory of a member that has not started yet.
-pub fn restore(member: &Server, file: &Path, extra_flags: &[&str]) -> String {
+pub(crate) fn restore(member: &Server, file: &Path, extra_flags: &[&str]) -> String {
     let line = ["snapshot", "restore", path_str(file)].into_iter().chain(member.bootstrap_flags());
     utl_ok(line.chain(extra_flags.iter().copied()))
 }

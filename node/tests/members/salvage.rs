@@ -14,7 +14,7 @@ fn ctl(member: &Server, line: &str) -> String {
 }
 
 /// Puts `count` values of 100 kB under the keys `000000`, `000001` and so on.
-pub fn load(member: &Server, count: usize) {
+pub(crate) fn load(member: &Server, count: usize) {
     let mut bench = quorate();
     bench.args(["bench", "put", "--endpoints", &member.client_url, "--sequential-keys"]);
     bench.args(["--key-size=6", "--val-size=100000", &format!("--total={count}")]);
@@ -23,7 +23,7 @@ pub fn load(member: &Server, count: usize) {
 }
 
 /// Returns a stopped member that has the data of `source` only in its backend tables.
-pub fn in_tables(mut source: Server) -> Server {
+pub(crate) fn in_tables(mut source: Server) -> Server {
     source.stop("TERM");
     let (member, file) = (Server::single().with("--value-cache-bytes=0"), backup_of(&source));
     utl_ok(["snapshot", "save", "--data-dir", path_str(&source.data), path_str(&file)]);
@@ -33,12 +33,12 @@ pub fn in_tables(mut source: Server) -> Server {
     member
 }
 
-pub fn backup_of(member: &Server) -> PathBuf {
+pub(crate) fn backup_of(member: &Server) -> PathBuf {
     member.data.with_file_name("backup")
 }
 
 /// Returns the largest table, which defragmentation produced. Its smaller inputs may remain.
-pub fn table_of(member: &Server) -> PathBuf {
+pub(crate) fn table_of(member: &Server) -> PathBuf {
     let tables = fs::read_dir(member.data.join("member/store/keyspaces/1/tables")).unwrap();
     tables.map(|table| table.unwrap().path()).max_by_key(|it| it.metadata().unwrap().len()).unwrap()
 }

@@ -48,7 +48,7 @@ async fn change_leader(members: &[Server]) {
 }
 
 /// Returns the last compacted Raft index that the member has logged, or 0 if there is none.
-pub fn compacted_index(member: &Server) -> u64 {
+pub(crate) fn compacted_index(member: &Server) -> u64 {
     let log = member.log();
     let through = log.rsplit_once("compacted the Raft log through=");
     through.map_or(0, |(_, rest)| rest.split('@').next().unwrap().parse().unwrap())

@@ -8,7 +8,7 @@ use crate::large_store::{
     KEYS, all, assert_whole, delete_all, evicted, long_keys, send, value, watch,
 };
 
-pub fn metric(member: &Server, name: &str) -> f64 {
+pub(crate) fn metric(member: &Server, name: &str) -> f64 {
     let page = member.get("/metrics").1;
     let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap_or_else(|| panic!("no metric {name}")).parse().unwrap()

@@ -25,23 +25,23 @@ const LEASE: i64 = 7;
 
 /// A connection, and the token that goes with each request.
 #[derive(Clone)]
-pub struct Caller {
+pub(crate) struct Caller {
     channel: Channel,
     token: Option<String>,
 }
 
 impl Caller {
-    pub fn connect(url: &str) -> Self {
+    pub(crate) fn connect(url: &str) -> Self {
         let channel = Endpoint::from_shared(url.to_owned()).unwrap().connect_lazy();
         Self { channel, token: None }
     }
 
-    pub fn with_token(&self, token: &str) -> Self {
+    pub(crate) fn with_token(&self, token: &str) -> Self {
         Self { token: Some(token.to_owned()), ..self.clone() }
     }
 
     /// Authenticates, and returns a caller that uses the new token.
-    pub async fn authenticate(&self, name: &str, password: &str) -> Result<Self, Status> {
+    pub(crate) async fn authenticate(&self, name: &str, password: &str) -> Result<Self, Status> {
         let (name, password) = (name.to_owned(), password.to_owned());
         let response: AuthenticateResponse =
             self.unary("Auth/Authenticate", AuthenticateRequest { name, password }).await?;
@@ -58,7 +58,7 @@ impl Caller {
     }
 
     /// Makes a unary call to a method such as `KV/Put`.
-    pub async fn unary<A, B>(&self, call: &str, message: A) -> Result<B, Status>
+    pub(crate) async fn unary<A, B>(&self, call: &str, message: A) -> Result<B, Status>
     where
         A: Message + Default + 'static,
         B: Message + Default + 'static,
@@ -223,7 +223,7 @@ impl Caller {
 
 /// Creates the users root and ann, gives ann full access to the prefix `a`, and enables
 /// authentication.
-pub async fn set_up(caller: &Caller) {
+pub(crate) async fn set_up(caller: &Caller) {
     let user = |name: &str| AuthUserAddRequest {
         name: name.to_owned(),
         password: format!("{name}'s"),

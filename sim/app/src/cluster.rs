@@ -21,9 +21,10 @@ use crate::runtime::timeout;
 
 /// The number of members.
 pub const MEMBERS: usize = Settings::DEFAULT.members as usize;
-pub const ELECTION_TIMEOUT: Duration = Duration::from_micros(Settings::DEFAULT.election_timeout);
+pub(crate) const ELECTION_TIMEOUT: Duration =
+    Duration::from_micros(Settings::DEFAULT.election_timeout);
 /// The interval at which tasks poll the state of the cluster.
-pub const POLL: Duration = Duration::from_millis(50);
+pub(crate) const POLL: Duration = Duration::from_millis(50);
 /// While no call is pending, events are handled in batches, which delays a watch by up to this.
 const IDLE_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -32,7 +33,7 @@ type Paged = (Vec<RangeResponse>, Result<Response, Failure>);
 /// A watch response with its size, or the end of its stream.
 type Watched = Result<(WatchResponse, usize), CloseReason>;
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     started: Instant,
     /// `None` once the run has ended.
     session: Mutex<Option<Session>>,
@@ -50,14 +51,14 @@ struct Waiters {
 
 impl Cluster {
     /// Takes over a session that has run for `elapsed`.
-    pub fn new(session: Session, elapsed: Duration) -> Self {
+    pub(crate) fn new(session: Session, elapsed: Duration) -> Self {
         let (waiters, called, crashed) = Default::default();
         let session = Mutex::new(Some(session));
         Self { started: Instant::now() - elapsed, session, waiters, called, crashed }
     }
 
     /// Handles events until there is a violation, or the run is abandoned.
-    pub async fn run(&self, is_abandoned: impl Fn() -> bool) {
+    pub(crate) async fn run(&self, is_abandoned: impl Fn() -> bool) {
         while let Some(due) = self.with(Session::due).flatten().filter(|_| !is_abandoned()) {
             let rest = Duration::from_micros(due).saturating_sub(self.elapsed());
             let is_idle = lock(&self.waiters).calls.is_empty();
@@ -66,12 +67,12 @@ impl Cluster {
         }
     }
 
-    pub fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// Accesses the session at the current time, unless the run has ended.
-    pub fn with<T>(&self, access: impl FnOnce(&mut Session) -> T) -> Option<T> {
+    pub(crate) fn with<T>(&self, access: impl FnOnce(&mut Session) -> T) -> Option<T> {
         let mut session = lock(&self.session);
         let session = session.as_mut()?;
         session.advance(self.elapsed().as_micros() as u64, &mut |output| self.deliver(output));
@@ -79,23 +80,23 @@ impl Cluster {
     }
 
     /// Ends the run.
-    pub fn finish<T>(&self, finish: impl FnOnce(Session) -> T) -> T {
+    pub(crate) fn finish<T>(&self, finish: impl FnOnce(Session) -> T) -> T {
         let mut session = lock(&self.session);
         finish(session.take().expect("a run ends once"))
     }
 
     /// Whether the simulation's thread is executing the cluster's code.
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.session.try_lock().is_err()
     }
 
     /// Adds a line to the timeline. `digest` stands for it when two runs are compared.
-    pub fn log(&self, digest: u64, line: fmt::Arguments<'_>) {
+    pub(crate) fn log(&self, digest: u64, line: fmt::Arguments<'_>) {
         self.with(|session| session.log(digest, line));
     }
 
     /// Returns a member's current process, if it accepts connections.
-    pub fn connect(self: &Arc<Self>, member: usize) -> Option<Server> {
+    pub(crate) fn connect(self: &Arc<Self>, member: usize) -> Option<Server> {
         let boot = self.with(|session| session.boot(member))??;
         Some(Server { cluster: Arc::clone(self), member, boot, label: None })
     }
@@ -125,7 +126,7 @@ impl Cluster {
 }
 
 /// One process of a member. After it has crashed, its calls never complete.
-pub struct Server {
+pub(crate) struct Server {
     cluster: Arc<Cluster>,
     member: usize,
     boot: u64,
@@ -134,7 +135,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn with_label(self, label: u64) -> Self {
+    pub(crate) fn with_label(self, label: u64) -> Self {
         Self { label: Some(label), ..self }
     }
 
@@ -143,27 +144,31 @@ impl Server {
     }
 
     /// Waits until the process has crashed.
-    pub async fn crashed(&self) {
+    pub(crate) async fn crashed(&self) {
         while self.with(|_| ()).is_some() {
             self.cluster.crashed.notified().await;
         }
     }
 
-    pub fn header(&self) -> Option<Header> {
+    pub(crate) fn header(&self) -> Option<Header> {
         self.cluster.with(|session| session.header(self.member))
     }
 
-    pub fn has_leader(&self) -> bool {
+    pub(crate) fn has_leader(&self) -> bool {
         self.with(|session| session.has_leader(self.member)) == Some(true)
     }
 
     /// Executes a request in the router. Dropping the future cancels it, if that is still possible.
-    pub async fn call(&self, request: Request, needs_leader: bool) -> Result<Response, Failure> {
+    pub(crate) async fn call(
+        &self,
+        request: Request,
+        needs_leader: bool,
+    ) -> Result<Response, Failure> {
         self.call_paged(request, needs_leader).await.1
     }
 
     /// Like [`Self::call`], but also returns the earlier pages of a streamed range.
-    pub async fn call_paged(&self, request: Request, needs_leader: bool) -> Paged {
+    pub(crate) async fn call_paged(&self, request: Request, needs_leader: bool) -> Paged {
         let caller = Caller::Client { needs_leader, credentials: Credentials::None };
         let call = Call { caller, request };
         let number = self.with(|session| session.submit_labeled(self.member, call, self.label));
@@ -176,7 +181,7 @@ impl Server {
     }
 
     /// Waits until the member admits a stream, and opens it at the watch hub.
-    pub async fn open_watches(&self, needs_leader: bool) -> Result<HubStream<'_>, Failure> {
+    pub(crate) async fn open_watches(&self, needs_leader: bool) -> Result<HubStream<'_>, Failure> {
         self.call(Request::Stream, needs_leader).await?;
         let (sender, responses) = mpsc::unbounded_channel();
         let mut waiters = lock(&self.cluster.waiters);
@@ -192,7 +197,7 @@ impl Server {
         Ok(HubStream { server: self, id, responses })
     }
 
-    pub fn send_to_hub(&self, input: WatchInput) {
+    pub(crate) fn send_to_hub(&self, input: WatchInput) {
         self.with(|session| session.watch(self.member, input));
     }
 }
@@ -211,7 +216,7 @@ impl Drop for CancelOnDrop<'_> {
 }
 
 /// A stream at a member's watch hub. Dropping it closes the stream.
-pub struct HubStream<'a> {
+pub(crate) struct HubStream<'a> {
     server: &'a Server,
     pub id: StreamId,
     responses: mpsc::UnboundedReceiver<Watched>,
@@ -219,7 +224,7 @@ pub struct HubStream<'a> {
 
 impl HubStream<'_> {
     /// Takes the next response, which frees its space in the hub's queue.
-    pub async fn next(&mut self) -> Result<WatchResponse, CloseReason> {
+    pub(crate) async fn next(&mut self) -> Result<WatchResponse, CloseReason> {
         let (response, bytes) = self.responses.recv().await.ok_or(CloseReason::Stopped)??;
         self.server.send_to_hub(WatchInput::Drained { stream: self.id, bytes });
         Ok(response)
@@ -234,6 +239,6 @@ impl Drop for HubStream<'_> {
 }
 
 /// Locks a mutex even after a panic, which the run still has to report.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -47,9 +47,9 @@ const WRITE_BYTES: usize = 16 << 10;
 const HANDSHAKE: Duration = Duration::from_millis(2);
 
 /// The client URL of each member.
-pub type Urls = Arc<[String; MEMBERS]>;
+pub(crate) type Urls = Arc<[String; MEMBERS]>;
 
-pub struct Connection {
+pub(crate) struct Connection {
     pub sim: Sim,
     pub client: ClientId,
     pub member: usize,
@@ -63,24 +63,24 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(sim: Sim, client: ClientId, member: usize, urls: Urls) -> Self {
+    pub(crate) fn new(sim: Sim, client: ClientId, member: usize, urls: Urls) -> Self {
         let (observer, has_stream, is_broken, call_broke) = Default::default();
         Self { sim, client, member, urls, observer, has_stream, is_broken, call_broke }
     }
 
     /// Whether a fault has closed the connection, and not its client.
-    pub fn is_broken(&self) -> bool {
+    pub(crate) fn is_broken(&self) -> bool {
         self.is_broken.load(Relaxed)
     }
 
-    pub fn observe(&self, event: impl FnOnce(&mut Observer)) {
+    pub(crate) fn observe(&self, event: impl FnOnce(&mut Observer)) {
         if let Some(observer) = &self.observer {
             event(&mut lock(observer));
         }
     }
 
     /// Serves the connection until either side or a fault closes it.
-    pub async fn serve(self: &Arc<Self>, socket: TcpStream) {
+    pub(crate) async fn serve(self: &Arc<Self>, socket: TcpStream) {
         let Self { sim, client, member, .. } = &**self;
         sleep(HANDSHAKE).await;
         let Some(server) = sim.0.cluster.connect(*member) else {
@@ -158,7 +158,7 @@ impl Connection {
     }
 
     /// Executes a gRPC call.
-    pub async fn call(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
+    pub(crate) async fn call(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
         let response = Channel::for_connection(Arc::clone(&self)).send(request).await;
         let Ok(response) = Arc::clone(&self).or_close(response.ok()).await;
         response.map(|body| {

@@ -23,10 +23,10 @@ pub fn in_order(teardown: impl FnOnce()) {
     drop(DEFERRED.take());
 }
 
-pub struct Ordered<T: 'static>(Key, Option<T>);
+pub(crate) struct Ordered<T: 'static>(Key, Option<T>);
 
 impl<T> Ordered<T> {
-    pub fn new(key: Key, value: T) -> Self {
+    pub(crate) fn new(key: Key, value: T) -> Self {
         Self(key, Some(value))
     }
 }

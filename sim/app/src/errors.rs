@@ -19,13 +19,13 @@ use crate::cluster::lock;
 const ABORTS: [&str; 2] = ["aborting the process", "panic in a destructor during cleanup"];
 
 /// How the error for a panic begins.
-pub const PANIC_AT: &str = "panic at ";
+pub(crate) const PANIC_AT: &str = "panic at ";
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Errors>>> = const { RefCell::new(None) };
 }
 
-pub struct Errors {
+pub(crate) struct Errors {
     pub seed: u64,
     pub replay_command: String,
     /// Set by another thread to end the run without an error.
@@ -38,13 +38,13 @@ pub struct Errors {
 }
 
 impl Errors {
-    pub fn new(seed: u64, replay_command: String) -> Arc<Self> {
+    pub(crate) fn new(seed: u64, replay_command: String) -> Arc<Self> {
         let (is_abandoned, first, all, last_panic, backtrace) = Default::default();
         Arc::new(Self { seed, replay_command, is_abandoned, first, all, last_panic, backtrace })
     }
 
     /// Records the panics of the current thread from now on.
-    pub fn observe_panics(self: &Arc<Self>) {
+    pub(crate) fn observe_panics(self: &Arc<Self>) {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
             // The hook of `catch` silences all earlier ones, so it must be installed first.
@@ -58,12 +58,12 @@ impl Errors {
         CURRENT.set(Some(Arc::clone(self)));
     }
 
-    pub fn add(&self, error: String) {
+    pub(crate) fn add(&self, error: String) {
         self.first.get_or_init(|| error.clone());
         lock(&self.all).push(error);
     }
 
-    pub fn first(&self) -> Option<String> {
+    pub(crate) fn first(&self) -> Option<String> {
         self.first.get().cloned()
     }
 
@@ -74,13 +74,13 @@ impl Errors {
     }
 
     /// Returns the backtrace of the last panic, if `RUST_BACKTRACE` is set.
-    pub fn take_backtrace(&self) -> Option<Box<Backtrace>> {
+    pub(crate) fn take_backtrace(&self) -> Option<Box<Backtrace>> {
         let backtrace = lock(&self.backtrace).take();
         backtrace.filter(|it| it.status() == BacktraceStatus::Captured).map(Box::new)
     }
 
     /// Prints all errors so far, bypassing the test harness.
-    pub fn print(&self, reason: &str) {
+    pub(crate) fn print(&self, reason: &str) {
         let mut lines = vec![format!("seed {}: {reason}", self.seed)];
         lines.extend(lock(&self.all).iter().cloned());
         lines.push(format!("replay: {}", self.replay_command));

@@ -37,7 +37,7 @@ pub struct Failure {
 }
 
 /// The parts of a failure that only its report shows.
-pub struct Details {
+pub(crate) struct Details {
     pub test: String,
     pub backtrace: Option<Box<Backtrace>>,
     /// The faults and last calls, of a shrunk run if there is one.
@@ -116,11 +116,11 @@ impl fmt::Debug for Failure {
 impl std::error::Error for Failure {}
 
 /// Returns the name of the current test, which the test harness gives to its thread.
-pub fn test_name() -> String {
+pub(crate) fn test_name() -> String {
     thread::current().name().filter(|name| *name != "main").unwrap_or_default().to_owned()
 }
 
-pub fn replay_command(test: &str, seed: u64) -> String {
+pub(crate) fn replay_command(test: &str, seed: u64) -> String {
     // Cargo passes its environment on to the test.
     let flags = env::var("RUSTFLAGS").map(|flags| format!("RUSTFLAGS={} ", quote(&flags)));
     let runs_ignored = env::args_os().any(|it| it == "--ignored" || it == "--include-ignored");
@@ -129,7 +129,7 @@ pub fn replay_command(test: &str, seed: u64) -> String {
 }
 
 /// Writes a page below cargo's target directory, or the current one if the test has been moved.
-pub fn write_page(test: &str, seed: u64, page: &str) -> io::Result<PathBuf> {
+pub(crate) fn write_page(test: &str, seed: u64, page: &str) -> io::Result<PathBuf> {
     let binary = env::current_exe()?;
     let deps = binary.parent().filter(|directory| directory.ends_with("deps"));
     let target = deps.and_then(|deps| deps.ancestors().nth(2));

@@ -106,7 +106,7 @@ impl Member {
 
 /// Converts a member's number to its index.
 #[track_caller]
-pub fn index_of(number: u8) -> usize {
+pub(crate) fn index_of(number: u8) -> usize {
     let number = usize::from(number);
     assert!(
         (1..=MEMBERS).contains(&number),
@@ -116,7 +116,7 @@ pub fn index_of(number: u8) -> usize {
 }
 
 /// Begins and ends faults.
-pub struct Injector {
+pub(crate) struct Injector {
     cluster: Arc<Cluster>,
     /// Runs the tasks that belong to no client, so no fault stops them.
     pub background: Node,
@@ -137,12 +137,12 @@ struct State {
 }
 
 impl Injector {
-    pub fn new(cluster: Arc<Cluster>, is_live: bool) -> Self {
+    pub(crate) fn new(cluster: Arc<Cluster>, is_live: bool) -> Self {
         let (state, changed) = Default::default();
         Self { cluster, background: Node::new("simulator"), is_live, state, changed }
     }
 
-    pub fn add_client(&self, node: Node) -> ClientId {
+    pub(crate) fn add_client(&self, node: Node) -> ClientId {
         let State { running, clients, .. } = &mut *lock(&self.state);
         let client = ClientId(*clients);
         running.insert(client.0, node);
@@ -151,25 +151,25 @@ impl Injector {
     }
 
     /// Whether the seed may pause a client, which must be a process other than the test.
-    pub fn may_pause(&self, client: ClientId) -> bool {
+    pub(crate) fn may_pause(&self, client: ClientId) -> bool {
         !self.is_live && client != ClientId(0)
     }
 
     /// Returns the number of clients, including those that have exited.
-    pub fn clients(&self) -> usize {
+    pub(crate) fn clients(&self) -> usize {
         lock(&self.state).clients
     }
 
-    pub fn is_running(&self, client: ClientId) -> bool {
+    pub(crate) fn is_running(&self, client: ClientId) -> bool {
         lock(&self.state).running.contains_key(&client.0)
     }
 
-    pub fn kill(&self, client: ClientId) {
+    pub(crate) fn kill(&self, client: ClientId) {
         lock(&self.state).running.remove(&client.0).inspect(Node::kill);
     }
 
     #[track_caller]
-    pub fn inject(self: &Arc<Self>, fault: Fault, lasts: Duration) {
+    pub(crate) fn inject(self: &Arc<Self>, fault: Fault, lasts: Duration) {
         let lasts = lasts.min(Duration::from_micros(Session::MAX_TIME));
         let what = match fault {
             Fault::Crash(member) => FaultKind::Crash(member.target()),
@@ -201,14 +201,14 @@ impl Injector {
     }
 
     /// Ends all faults.
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         let active: Vec<u32> = lock(&self.state).active.keys().copied().collect();
         active.into_iter().for_each(|id| self.end(id));
         self.cluster.with(Session::heal);
     }
 
     /// Whether a client has this fault now.
-    pub fn is_active(&self, fault: Fault) -> bool {
+    pub(crate) fn is_active(&self, fault: Fault) -> bool {
         let covers = |active: &Fault| {
             let is_for_all = self.is_live && active.client() == Some(ClientId(0));
             *active == fault || (is_for_all && discriminant(active) == discriminant(&fault))
@@ -217,20 +217,20 @@ impl Injector {
     }
 
     /// Waits until [`Self::is_active`] returns `active`.
-    pub async fn until(&self, fault: Fault, active: bool) {
+    pub(crate) async fn until(&self, fault: Fault, active: bool) {
         while self.is_active(fault) != active {
             self.changed.notified().await;
         }
     }
 
-    pub fn next_id(&self) -> u32 {
+    pub(crate) fn next_id(&self) -> u32 {
         let mut state = lock(&self.state);
         state.last_fault += 1;
         state.last_fault
     }
 
     /// Begins a fault of a client, and returns its number for [`Self::end`].
-    pub fn begin(&self, fault: Fault) -> u32 {
+    pub(crate) fn begin(&self, fault: Fault) -> u32 {
         let id = self.next_id();
         self.cluster.log(id.into(), format_args!("begin fault {id} {}", fault.describe()));
         lock(&self.state).active.insert(id, fault);
@@ -238,7 +238,7 @@ impl Injector {
         id
     }
 
-    pub fn end(&self, id: u32) {
+    pub(crate) fn end(&self, id: u32) {
         let Some(fault) = lock(&self.state).active.remove(&id) else { return };
         self.cluster.log(id.into(), format_args!("end fault {id}"));
         self.apply(fault);

@@ -10,7 +10,7 @@ use quorate_sim::run::world::session::describe;
 /// A report shows this many of the last faults, and this many requests and responses.
 const SHOWN_LINES: usize = 20;
 /// A report shows this many characters of a request or a response.
-pub const SHOWN_CHARS: usize = 150;
+pub(crate) const SHOWN_CHARS: usize = 150;
 /// The timeline shows this many.
 const TIMELINE_CHARS: usize = 300;
 /// Formatting stops after this many bytes, because a message can have megabytes.
@@ -19,10 +19,10 @@ const FORMATTED_BYTES: usize = 4096;
 const HIDDEN_FIELDS: [&str; 3] = ["cluster_id:", "member_id:", "raft_term:"];
 
 /// Identifies a fault that the seed has drawn, independently of the other faults.
-pub type FaultKey = u64;
+pub(crate) type FaultKey = u64;
 
 #[derive(Default)]
-pub struct Journal {
+pub(crate) struct Journal {
     /// The faults that the test injects itself have no key.
     pub faults: Vec<(Option<FaultKey>, String)>,
     calls: VecDeque<String>,
@@ -31,11 +31,16 @@ pub struct Journal {
 }
 
 impl Journal {
-    pub fn add_fault(&mut self, time: Duration, key: Option<FaultKey>, text: fmt::Arguments<'_>) {
+    pub(crate) fn add_fault(
+        &mut self,
+        time: Duration,
+        key: Option<FaultKey>,
+        text: fmt::Arguments<'_>,
+    ) {
         self.faults.push((key, format!("{:8.3} s  {text}", time.as_secs_f64())));
     }
 
-    pub fn add_call(&mut self, time: Duration, text: &str) {
+    pub(crate) fn add_call(&mut self, time: Duration, text: &str) {
         if self.calls.len() == SHOWN_LINES {
             self.calls.pop_front();
         }
@@ -43,12 +48,12 @@ impl Journal {
     }
 
     /// Returns the faults that the seed has drawn.
-    pub fn keys(&self) -> Vec<FaultKey> {
+    pub(crate) fn keys(&self) -> Vec<FaultKey> {
         self.faults.iter().filter_map(|(key, _)| *key).collect()
     }
 
     /// Lists the faults under `heading`, and then the last calls.
-    pub fn report(&self, heading: &str) -> String {
+    pub(crate) fn report(&self, heading: &str) -> String {
         let omitted = self.faults.len().saturating_sub(SHOWN_LINES);
         let mut text = match omitted {
             _ if self.faults.is_empty() => format!("{heading}: none\n"),
@@ -66,7 +71,7 @@ impl Journal {
 }
 
 /// Shows the start of a message on one line.
-pub fn shown(message: &dyn Debug) -> impl fmt::Display {
+pub(crate) fn shown(message: &dyn Debug) -> impl fmt::Display {
     let start = fmt::from_fn(move |f| {
         let mut buffer = Cursor::new([0; FORMATTED_BYTES]);
         let _ = write!(buffer, "{message:#?}");

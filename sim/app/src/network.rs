@@ -30,15 +30,15 @@ use crate::{ClientId, Fault, Sim, seeded};
 /// The one-way latency of a call is between this and three times as much.
 const MIN_LATENCY_MICROS: u64 = 1000;
 /// The unread bytes at which either side stops sending on a stream, as with hyper's default window.
-pub const WINDOW: usize = 2 << 20;
+pub(crate) const WINDOW: usize = 2 << 20;
 /// What a shorter request counts toward the window, and any shorter message toward the traffic.
-pub const MIN_MESSAGE_BYTES: usize = 200;
+pub(crate) const MIN_MESSAGE_BYTES: usize = 200;
 
 /// An encoded request, and its share of the window.
-pub type Received = (Bytes, OwnedSemaphorePermit);
+pub(crate) type Received = (Bytes, OwnedSemaphorePermit);
 
 /// A frame from the client. Dropping all senders resets the call too.
-pub enum Upstream {
+pub(crate) enum Upstream {
     Message(Received),
     /// A message that is too large or is invalid JSON, which the member rejects with this status.
     Rejected(Status),
@@ -47,7 +47,7 @@ pub enum Upstream {
 }
 
 /// A frame from the member.
-pub enum Downstream {
+pub(crate) enum Downstream {
     Headers,
     /// An encoded message, its value for the timeline, and its share of the window.
     Message(Bytes, Box<dyn Debug + Send>, OwnedSemaphorePermit),
@@ -56,7 +56,7 @@ pub enum Downstream {
 
 /// Everything about a call that is fixed when it starts.
 #[derive(Clone)]
-pub struct Call {
+pub(crate) struct Call {
     pub sim: Sim,
     pub number: u64,
     pub client: ClientId,
@@ -71,9 +71,9 @@ pub struct Call {
     pub connection: Option<Arc<Connection>>,
 }
 
-pub struct Sender<T>(mpsc::UnboundedSender<(Instant, T)>);
+pub(crate) struct Sender<T>(mpsc::UnboundedSender<(Instant, T)>);
 
-pub struct Receiver<T> {
+pub(crate) struct Receiver<T> {
     call: Call,
     frames: mpsc::UnboundedReceiver<(Instant, T)>,
     /// The next frame and when it was sent. It is kept here so that `recv` can be canceled.
@@ -81,18 +81,18 @@ pub struct Receiver<T> {
 }
 
 impl<T> Sender<T> {
-    pub fn send(&self, frame: T) {
+    pub(crate) fn send(&self, frame: T) {
         let _ = self.0.send((Instant::now(), frame)); // The other side may have left.
     }
 
-    pub async fn closed(&self) {
+    pub(crate) async fn closed(&self) {
         self.0.closed().await;
     }
 }
 
 impl<T> Receiver<T> {
     /// Returns the next frame once it has arrived, or `None` if the other side has left.
-    pub async fn recv(&mut self) -> Option<T> {
+    pub(crate) async fn recv(&mut self) -> Option<T> {
         if self.next.is_none() {
             let (sent, frame) = self.frames.recv().await.unzip();
             self.next = Some((sent.unwrap_or_else(Instant::now), frame));
@@ -105,14 +105,14 @@ impl<T> Receiver<T> {
 
 impl Call {
     /// Starts the call, and returns the client's ends of its pipes.
-    pub fn open(&self) -> (Sender<Upstream>, Receiver<Downstream>) {
+    pub(crate) fn open(&self) -> (Sender<Upstream>, Receiver<Downstream>) {
         let ((requests, inbound), (outbound, responses)) = (self.pipe(), self.pipe());
         self.sim.0.injector.background.spawn(self.clone().connect(inbound, outbound));
         (requests, responses)
     }
 
     /// Records a message in either direction.
-    pub fn record(&self, message: &[u8], line: fmt::Arguments<'_>) {
+    pub(crate) fn record(&self, message: &[u8], line: fmt::Arguments<'_>) {
         self.sim.0.traffic.fetch_add(message.len().max(MIN_MESSAGE_BYTES) as u64, Relaxed);
         // The ports in a member list differ between runs.
         let digest = if self.method.path() == MEMBER_LIST { 0 } else { fold(message) };
@@ -221,7 +221,7 @@ impl Call {
 }
 
 /// Waits for a timeout, or forever if there is none.
-pub async fn expiry(timeout: Option<Duration>) {
+pub(crate) async fn expiry(timeout: Option<Duration>) {
     match timeout.filter(|timeout| *timeout <= crate::runner::MAX_TIME) {
         Some(timeout) => sleep(timeout).await,
         None => pending().await,
@@ -229,19 +229,19 @@ pub async fn expiry(timeout: Option<Duration>) {
 }
 
 /// A service's side of a response.
-pub struct Responder {
+pub(crate) struct Responder {
     frames: mpsc::UnboundedSender<Downstream>,
     window: Arc<Semaphore>,
 }
 
 impl Responder {
     /// Begins a streamed response before its first message.
-    pub fn begin(&self) {
+    pub(crate) fn begin(&self) {
         let _ = self.frames.send(Downstream::Headers);
     }
 
     /// Sends a message once it fits into the window. Returns whether the call is still open.
-    pub async fn send(&self, message: impl Message + Debug + 'static) -> bool {
+    pub(crate) async fn send(&self, message: impl Message + Debug + 'static) -> bool {
         let bytes = Bytes::from(message.encode_to_vec());
         let share = Arc::clone(&self.window).acquire_many_owned(bytes.len().min(WINDOW) as u32);
         tokio::select! {
@@ -254,16 +254,16 @@ impl Responder {
     }
 
     /// Ends the response. The client ignores any later frames.
-    pub fn end(&self, result: Result<(), Status>) {
+    pub(crate) fn end(&self, result: Result<(), Status>) {
         let _ = self.frames.send(Downstream::End(result.err().unwrap_or_else(|| Status::ok(""))));
     }
 
     /// Waits until the member notices that the call was canceled, has timed out or is broken.
-    pub async fn closed(&self) {
+    pub(crate) async fn closed(&self) {
         self.frames.closed().await;
     }
 
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.frames.is_closed()
     }
 }

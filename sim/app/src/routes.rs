@@ -15,7 +15,7 @@ use tonic::body::Body;
 use crate::connection::Connection;
 use crate::services::MAX_MESSAGE_BYTES;
 
-pub async fn serve(connection: Arc<Connection>, request: Request<Body>) -> Response<Body> {
+pub(crate) async fn serve(connection: Arc<Connection>, request: Request<Body>) -> Response<Body> {
     let (cluster, member) = (&connection.sim.0.cluster, connection.member);
     let content_type = request.headers().get(CONTENT_TYPE);
     let is_grpc = content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));

@@ -32,11 +32,11 @@ use crate::sim::Options;
 use crate::{ClientId, Culprit, Failure, Process, Result, Sim};
 
 /// The highest time limit.
-pub const MAX_TIME: Duration = Duration::from_micros(Session::MAX_TIME);
+pub(crate) const MAX_TIME: Duration = Duration::from_micros(Session::MAX_TIME);
 /// The time in which a new cluster must become healthy.
-pub const STARTUP_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const STARTUP_LIMIT: Duration = Duration::from_secs(60);
 /// An unoptimized build copies a test's future many times while it is spawned.
-pub const STACK_BYTES: usize = 64 << 20;
+pub(crate) const STACK_BYTES: usize = 64 << 20;
 /// The real time after which a seed that is still running gets a notice.
 const SLOW_SEED: Duration = Duration::from_secs(60);
 

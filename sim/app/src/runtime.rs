@@ -5,19 +5,19 @@
 
 use std::time::{Duration, Instant};
 
-pub use imp::Runtime;
+pub(crate) use imp::Runtime;
 
 /// A group of tasks that are paused and killed together. On the real clock, they are never paused,
 /// and stop with their tokio runtime.
 #[derive(Clone)]
-pub struct Node(Option<imp::Node>);
+pub(crate) struct Node(Option<imp::Node>);
 
 impl Node {
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         Self(imp::Node::new(name))
     }
 
-    pub fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
         match &self.0 {
             Some(node) => node.spawn(future),
             None => drop(tokio::spawn(future)),
@@ -25,21 +25,21 @@ impl Node {
     }
 
     /// Spawns a task that need not be `Send`.
-    pub fn spawn_local(&self, task: impl AsyncFnOnce() + Send + 'static) {
+    pub(crate) fn spawn_local(&self, task: impl AsyncFnOnce() + Send + 'static) {
         self.0.as_ref().expect("only a simulation has processes").spawn_local(task);
     }
 
-    pub fn set_paused(&self, paused: bool) {
+    pub(crate) fn set_paused(&self, paused: bool) {
         self.0.as_ref().inspect(|node| node.set_paused(paused));
     }
 
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         self.0.as_ref().inspect(|node| node.kill());
     }
 }
 
 /// Spawns a task on the caller's executor, so that it can poll the caller's futures.
-pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
+pub(crate) fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     #[cfg(madsim)]
     if tokio::runtime::Handle::try_current().is_err() {
         return drop(madsim::task::spawn(future));
@@ -47,11 +47,11 @@ pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     tokio::spawn(future);
 }
 
-pub async fn sleep(span: Duration) {
+pub(crate) async fn sleep(span: Duration) {
     sleep_until(Instant::now() + span).await;
 }
 
-pub async fn sleep_until(deadline: Instant) {
+pub(crate) async fn sleep_until(deadline: Instant) {
     #[cfg(madsim)]
     if imp::is_simulated() {
         return madsim::time::sleep_until(deadline).await;
@@ -60,7 +60,7 @@ pub async fn sleep_until(deadline: Instant) {
 }
 
 /// Returns the output of `future`, unless `limit` passes first.
-pub async fn timeout<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn timeout<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
         output = future => Some(output),
@@ -72,45 +72,45 @@ pub async fn timeout<T>(limit: Duration, future: impl Future<Output = T>) -> Opt
 mod imp {
     use madsim::runtime::{Handle, NodeHandle};
 
-    pub struct Runtime(madsim::runtime::Runtime);
+    pub(crate) struct Runtime(madsim::runtime::Runtime);
 
     #[derive(Clone)]
-    pub struct Node(Handle, NodeHandle);
+    pub(crate) struct Node(Handle, NodeHandle);
 
-    pub fn is_simulated() -> bool {
+    pub(crate) fn is_simulated() -> bool {
         madsim::time::TimeHandle::try_current().is_some()
     }
 
     impl Runtime {
-        pub fn new(seed: u64) -> Self {
+        pub(crate) fn new(seed: u64) -> Self {
             Self(madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default()))
         }
 
-        pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
             self.0.block_on(future)
         }
     }
 
     impl Node {
-        pub fn new(name: &str) -> Option<Self> {
+        pub(crate) fn new(name: &str) -> Option<Self> {
             let handle = is_simulated().then(Handle::current)?;
             Some(Self(handle.clone(), handle.create_node().name(name).build()))
         }
 
-        pub fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
+        pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
             self.1.spawn(future);
         }
 
-        pub fn spawn_local(&self, task: impl AsyncFnOnce() + Send + 'static) {
+        pub(crate) fn spawn_local(&self, task: impl AsyncFnOnce() + Send + 'static) {
             // The inner task belongs to the same node.
             self.spawn(async move { drop(madsim::task::spawn_local(task())) });
         }
 
-        pub fn set_paused(&self, paused: bool) {
+        pub(crate) fn set_paused(&self, paused: bool) {
             if paused { self.0.pause(self.1.id()) } else { self.0.resume(self.1.id()) }
         }
 
-        pub fn kill(&self) {
+        pub(crate) fn kill(&self) {
             // madsim would drop paused tasks at once, and run their destructors under its lock.
             self.set_paused(false);
             self.0.kill(self.1.id());

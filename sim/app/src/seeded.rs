@@ -16,9 +16,9 @@ use crate::runtime::sleep;
 use crate::{ClientId, Fault, Member, Sim};
 
 /// No fault begins in every second one.
-pub const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 /// The longest calm period of a sequence is one of these.
-pub const MAX_CALM_MILLIS: [u64; 3] = [1_000, 4_000, 16_000];
+pub(crate) const MAX_CALM_MILLIS: [u64; 3] = [1_000, 4_000, 16_000];
 /// The longest duration of a fault is one of these.
 const MAX_FAULT_MILLIS: [u64; 3] = [200, 2_000, 8_000];
 /// A seed loses one of these shares of responses, in millionths.
@@ -27,7 +27,7 @@ const LOSS_PPM: [u32; 4] = [0, 0, 10_000, 100_000];
 const KIND_PPM: u32 = 750_000;
 const CLOCK_RATES: [f64; 4] = [0.5, 0.9, 1.1, 2.0];
 
-pub async fn disturb_members(sim: Sim) {
+pub(crate) async fn disturb_members(sim: Sim) {
     let kinds = |rng: KeyedRng| {
         let any = Member::Number(rng.named("number").below(MEMBERS as u64) as u8 + 1);
         let member =
@@ -40,14 +40,14 @@ pub async fn disturb_members(sim: Sim) {
     alternate(&sim, KeyedRng::new(sim.seed(), "member faults"), kinds).await;
 }
 
-pub async fn disturb_client(sim: Sim, client: ClientId) {
+pub(crate) async fn disturb_client(sim: Sim, client: ClientId) {
     let mut kinds = vec![Fault::CutOff(client), Fault::Disconnect(client)];
     kinds.extend(sim.0.injector.may_pause(client).then_some(Fault::Pause(client)));
     let kinds = |_| if sim.0.injector.is_running(client) { kinds.clone() } else { Vec::new() };
     alternate(&sim, KeyedRng::new(sim.seed(), "client faults").of(client.0 as u64), kinds).await;
 }
 
-pub async fn compact(sim: Sim) {
+pub(crate) async fn compact(sim: Sim) {
     let rng = KeyedRng::new(sim.seed(), "compactions");
     let mut round = 0;
     while rng.happens(KIND_PPM) && stay_calm(&sim, rng, round).await {
@@ -60,7 +60,7 @@ pub async fn compact(sim: Sim) {
 }
 
 /// Whether the response that `rng` identifies is lost.
-pub fn loses_response(sim: &Sim, rng: KeyedRng) -> bool {
+pub(crate) fn loses_response(sim: &Sim, rng: KeyedRng) -> bool {
     sim.has_seeded_faults()
         && !is_calm(sim)
         && sim.allows(rng)
@@ -68,7 +68,11 @@ pub fn loses_response(sim: &Sim, rng: KeyedRng) -> bool {
 }
 
 /// Injects one of `kinds` after each calm period, until there are none.
-pub async fn alternate(sim: &Sim, sequence: KeyedRng, kinds: impl Fn(KeyedRng) -> Vec<Fault>) {
+pub(crate) async fn alternate(
+    sim: &Sim,
+    sequence: KeyedRng,
+    kinds: impl Fn(KeyedRng) -> Vec<Fault>,
+) {
     let mut round = 0;
     while stay_calm(sim, sequence, round).await {
         let rng = sequence.of(round);
@@ -89,7 +93,7 @@ pub async fn alternate(sim: &Sim, sequence: KeyedRng, kinds: impl Fn(KeyedRng) -
 }
 
 /// Waits for a calm period to pass. Returns whether seeded faults continue.
-pub async fn stay_calm(sim: &Sim, sequence: KeyedRng, round: u64) -> bool {
+pub(crate) async fn stay_calm(sim: &Sim, sequence: KeyedRng, round: u64) -> bool {
     let max = pick(sequence.named("pace"), &MAX_CALM_MILLIS);
     // The first fault often comes early, so that it also reaches a test of a few requests.
     let max = if round == 0 { max >> sequence.named("early").below(8) } else { max };
@@ -101,17 +105,17 @@ pub async fn stay_calm(sim: &Sim, sequence: KeyedRng, round: u64) -> bool {
 }
 
 /// Returns the time until the next calm minute begins.
-pub fn until_calm_minute(sim: &Sim) -> Duration {
+pub(crate) fn until_calm_minute(sim: &Sim) -> Duration {
     let now = sim.fault_clock();
     MINUTE * ((now.div_duration_f64(MINUTE) as u32 + 1) | 1) - now
 }
 
 /// Whether no fault may begin now.
-pub fn is_calm(sim: &Sim) -> bool {
+pub(crate) fn is_calm(sim: &Sim) -> bool {
     sim.fault_clock().as_secs() / MINUTE.as_secs() % 2 == 1
         || sim.0.aim.get().is_some_and(Aim::awaits_expiry)
 }
 
-pub fn pick<T: Copy>(rng: KeyedRng, choices: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: KeyedRng, choices: &[T]) -> T {
     choices[rng.below(choices.len() as u64) as usize]
 }

@@ -10,7 +10,7 @@ use crate::journal::{FaultKey, Journal};
 
 /// Returns the report of the smallest run that fails like `message`. `run` allows only some faults,
 /// and returns the message and the journal if the application fails before the deadline.
-pub fn shrink(
+pub(crate) fn shrink(
     message: &str,
     journal: Journal,
     limit: Duration,

@@ -11,7 +11,7 @@ const SHOWN_BYTES: usize = 100;
 
 /// The keys from `start` up to, but not including, `end`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Keys {
+pub(crate) struct Keys {
     start: Bytes,
     /// `None` for all keys from `start` on.
     end: Option<Bytes>,
@@ -19,7 +19,7 @@ pub struct Keys {
 
 impl Keys {
     /// Copies the `key` and `range_end` of a request.
-    pub fn new(key: &[u8], range_end: &[u8]) -> Self {
+    pub(crate) fn new(key: &[u8], range_end: &[u8]) -> Self {
         let end = match range_end {
             [] => Some([key, &[0]].concat().into()),
             [0] => None,
@@ -28,11 +28,11 @@ impl Keys {
         Self { start: Bytes::copy_from_slice(key), end }
     }
 
-    pub fn contains(&self, key: &[u8]) -> bool {
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
         *self.start <= *key && self.end.as_deref().is_none_or(|end| key < end)
     }
 
-    pub fn overlaps(&self, other: &Self) -> bool {
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let first = (&self.start).max(&other.start);
         self.contains(first) && other.contains(first)
     }
@@ -51,7 +51,7 @@ impl fmt::Display for Keys {
 }
 
 /// A value for each watch of a stream. Watches are created in the order of their requests.
-pub struct StreamWatches<T> {
+pub(crate) struct StreamWatches<T> {
     requested: VecDeque<T>,
     by_id: BTreeMap<i64, T>,
 }
@@ -63,12 +63,12 @@ impl<T> Default for StreamWatches<T> {
 }
 
 impl<T> StreamWatches<T> {
-    pub fn on_create(&mut self, watch: T) {
+    pub(crate) fn on_create(&mut self, watch: T) {
         self.requested.push_back(watch);
     }
 
     /// Returns the watch that this response cancels or rejects, if any.
-    pub fn on_response(&mut self, response: &WatchResponse) -> Option<T> {
+    pub(crate) fn on_response(&mut self, response: &WatchResponse) -> Option<T> {
         match (response.created, response.canceled) {
             (true, true) => self.requested.pop_front(),
             (true, false) => {
@@ -80,11 +80,11 @@ impl<T> StreamWatches<T> {
         }
     }
 
-    pub fn get_mut(&mut self, id: i64) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, id: i64) -> Option<&mut T> {
         self.by_id.get_mut(&id)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.by_id.values().chain(&self.requested)
     }
 }

@@ -9,13 +9,13 @@ use crate::{Result, text_file};
 
 /// All bugs and their edits.
 #[derive(Default)]
-pub struct Catalog {
+pub(crate) struct Catalog {
     pub bugs: Vec<Bug>,
     pub edits: Vec<Edit>,
 }
 
 #[derive(Default)]
-pub struct Bug {
+pub(crate) struct Bug {
     pub name: String,
     /// The description, followed by the origin.
     pub about: String,
@@ -32,7 +32,7 @@ pub struct Bug {
 }
 
 #[derive(Clone, Copy, PartialEq, Default)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// Takes effect while the bug is active.
     #[default]
     Switched,
@@ -43,7 +43,7 @@ pub enum Mode {
 }
 
 #[derive(Default)]
-pub struct Edit {
+pub(crate) struct Edit {
     /// The file and line that define the edit.
     pub location: String,
     /// An index into [`Catalog::bugs`]. Edits before the first bug of a file have none.
@@ -59,7 +59,7 @@ pub struct Edit {
 
 impl Catalog {
     /// Reads the bugs of the workspace at `root`.
-    pub fn read(root: &Path) -> Result<Self> {
+    pub(crate) fn read(root: &Path) -> Result<Self> {
         let read = |file: &str| {
             text_file::read(&root.join(file)).map_err(|error| format!("{file}: {error}"))
         };
@@ -86,7 +86,7 @@ impl Catalog {
     }
 
     /// Adds the contents of one file.
-    pub fn parse(&mut self, file: &str, text: &str) -> Result<()> {
+    pub(crate) fn parse(&mut self, file: &str, text: &str) -> Result<()> {
         let (mut bug, mut is_continued) = (None, false);
         let mut first_edit = self.edits.len();
         for (line, number) in text.lines().map(str::trim_end).zip(1..) {
@@ -138,7 +138,7 @@ impl Catalog {
     }
 
     /// Checks that every bug has a description and an edit.
-    pub fn check_complete(&self) -> Result<()> {
+    pub(crate) fn check_complete(&self) -> Result<()> {
         let mut errors = Vec::new();
         for (index, Bug { name, about, .. }) in self.bugs.iter().enumerate() {
             if self.edits.iter().all(|edit| edit.bug != Some(index)) {

@@ -59,7 +59,7 @@ const EXERCISES: [Exercise; 6] = [
 const RAFT: &str = "core/raft";
 const PLACEHOLDER: &str = "todo!(\"write this function\")";
 
-pub struct Exercise {
+pub(crate) struct Exercise {
     pub number: usize,
     topic: &'static str,
     function: &'static str,
@@ -69,11 +69,11 @@ pub struct Exercise {
 }
 
 impl Exercise {
-    pub fn all() -> impl Iterator<Item = Self> {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
         EXERCISES.into_iter()
     }
 
-    pub fn find(number: &str) -> Result<Self> {
+    pub(crate) fn find(number: &str) -> Result<Self> {
         Self::all().find(|it| it.number.to_string() == number).ok_or_else(|| {
             let list =
                 Self::all().map(|it| format!("\n  make exercise N={}  {}", it.number, it.topic));
@@ -83,7 +83,7 @@ impl Exercise {
 
     /// Starts the exercise in a subdirectory of `work`, or grades it. Returns false if the learner's
     /// solution is wrong or missing.
-    pub fn run(&self, work: &Path, cargo_args: &[&str]) -> Result<bool> {
+    pub(crate) fn run(&self, work: &Path, cargo_args: &[&str]) -> Result<bool> {
         let Self { number, topic, function, .. } = self;
         let directory = work.join(number.to_string());
         println!("Exercise {number}: {topic}");
@@ -112,7 +112,7 @@ impl Exercise {
     }
 
     /// The files of `quorate-raft` without the body of the function.
-    pub fn template(&self) -> Result<Files> {
+    pub(crate) fn template(&self) -> Result<Files> {
         let mut files = read_tree(&Path::new(RAFT).join("src"))?;
         let found = files.values_mut().find_map(|source| {
             let tokens = tokenize(source);

@@ -27,7 +27,7 @@ const SUMMARY: &str = "=== Failure summary ===\n";
 /// The small worlds that test cases which a cluster rarely reaches.
 const DIRECT_TESTS: [&str; 3] = ["election timer", "vote counting", "conflicting entries"];
 
-pub struct Grader<'a> {
+pub(crate) struct Grader<'a> {
     simulator: PathBuf,
     exercise: &'a Exercise,
     /// The directory for generated plans and the timeline page.
@@ -41,14 +41,14 @@ enum Failure {
 }
 
 impl<'a> Grader<'a> {
-    pub fn new(simulator: PathBuf, exercise: &'a Exercise) -> Result<Self> {
+    pub(crate) fn new(simulator: PathBuf, exercise: &'a Exercise) -> Result<Self> {
         let output = target_directory().join(format!("exercise/{}", exercise.number));
         fs::create_dir_all(&output)?;
         Ok(Self { simulator, exercise, output })
     }
 
     /// Returns whether the solution passes, and explains why if it does not.
-    pub fn grade(&self) -> Result<bool> {
+    pub(crate) fn grade(&self) -> Result<bool> {
         match self.find_failure()? {
             Some(Failure::Plan(plan)) => self.explain(&plan)?,
             // The steps of a small world come before its verdict, among what the learner prints.

@@ -21,7 +21,7 @@ struct Site<'a> {
 }
 
 /// Applies all edits, or reports each one that does not match exactly once.
-pub fn apply(edits: &[Edit], files: &mut Files) -> Result<()> {
+pub(crate) fn apply(edits: &[Edit], files: &mut Files) -> Result<()> {
     let mut counts = vec![(0, 0); edits.len()];
     let mut errors = Vec::new();
     for (file, source) in files {

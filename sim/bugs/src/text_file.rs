@@ -5,7 +5,7 @@ use std::{fs, io};
 
 /// Reads UTF-8, or UTF-16 if the file starts with a byte-order mark. The text does not include the
 /// mark. Malformed bytes are an error that names their line.
-pub fn read(path: &Path) -> io::Result<String> {
+pub(crate) fn read(path: &Path) -> io::Result<String> {
     let bytes = fs::read(path)?;
     let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
     if is_malformed {

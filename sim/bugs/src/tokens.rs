@@ -6,20 +6,20 @@ use std::ops::Range;
 
 /// A word, a literal or one punctuation character.
 #[derive(Clone, Copy)]
-pub struct Token<'a> {
+pub(crate) struct Token<'a> {
     pub text: &'a str,
     /// The byte offset in the source.
     pub start: usize,
 }
 
 impl Token<'_> {
-    pub fn end(&self) -> usize {
+    pub(crate) fn end(&self) -> usize {
         self.start + self.text.len()
     }
 }
 
 /// The tokens of `source`, without comments and trailing commas.
-pub fn tokenize(source: &str) -> Vec<Token<'_>> {
+pub(crate) fn tokenize(source: &str) -> Vec<Token<'_>> {
     let mut tokens: Vec<Token<'_>> = Vec::new();
     let mut rest = source.trim_ascii_start();
     while !rest.is_empty() {
@@ -67,7 +67,7 @@ fn token_length(text: &str) -> Option<usize> {
 }
 
 /// A function or struct, as positions in the tokens of its file.
-pub struct Item {
+pub(crate) struct Item {
     /// From `fn` or `struct` through the closing brace.
     pub whole: Range<usize>,
     /// The opening brace.
@@ -75,7 +75,7 @@ pub struct Item {
 }
 
 /// Finds the items called `Type::name`, or `name` in any type or none.
-pub fn find_items(tokens: &[Token<'_>], path: &str) -> Vec<Item> {
+pub(crate) fn find_items(tokens: &[Token<'_>], path: &str) -> Vec<Item> {
     let (owner, name) = path.split_once("::").map_or((None, path), |(a, b)| (Some(a), b));
     let is_owned = |at: usize, owner: &str| {
         let blocks = (0..at).rev().filter(|start| tokens[*start].text == "impl");

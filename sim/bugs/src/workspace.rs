@@ -14,9 +14,9 @@ use std::{env, fs, io};
 use crate::Result;
 
 /// File contents, by path relative to the workspace root.
-pub type Files = BTreeMap<PathBuf, String>;
+pub(crate) type Files = BTreeMap<PathBuf, String>;
 
-pub struct Variant {
+pub(crate) struct Variant {
     name: &'static str,
     target: PathBuf,
     /// The files that are copied rather than linked.
@@ -25,7 +25,7 @@ pub struct Variant {
 
 impl Variant {
     /// A variant without changes of the workspace in the current directory.
-    pub fn new(name: &'static str) -> Result<Self> {
+    pub(crate) fn new(name: &'static str) -> Result<Self> {
         let target = path::absolute(target_directory())?;
         let mut variant = Self { name, target, files: Files::new() };
         variant.file("Cargo.toml")?;
@@ -33,12 +33,12 @@ impl Variant {
     }
 
     /// The variant's copy of a file.
-    pub fn file(&mut self, path: &str) -> Result<&mut String> {
+    pub(crate) fn file(&mut self, path: &str) -> Result<&mut String> {
         Ok(self.files.entry(path.into()).or_insert(read(path)?))
     }
 
     /// Gives the package `quorate-{name}` its own version, so that it may be modified.
-    pub fn fork(&mut self, name: &str, directory: &str) -> Result<()> {
+    pub(crate) fn fork(&mut self, name: &str, directory: &str) -> Result<()> {
         let old = format!("\nversion = \"{}\"", env!("CARGO_PKG_VERSION"));
         let new = format!("\nversion = \"{}+{}\"", env!("CARGO_PKG_VERSION"), self.name);
         self.replace(&format!("{directory}/Cargo.toml"), "\nversion.workspace = true", &new)?;
@@ -47,7 +47,7 @@ impl Variant {
     }
 
     /// Replaces the first occurrence of `old` in a file.
-    pub fn replace(&mut self, path: &str, old: &str, new: &str) -> Result<()> {
+    pub(crate) fn replace(&mut self, path: &str, old: &str, new: &str) -> Result<()> {
         let text = self.file(path)?;
         let at = text.find(old).ok_or_else(|| format!("{path} does not contain {old:?}"))?;
         text.replace_range(at..at + old.len(), new);
@@ -55,13 +55,13 @@ impl Variant {
     }
 
     /// The directory for the copy and its binaries.
-    pub fn directory(&self) -> PathBuf {
+    pub(crate) fn directory(&self) -> PathBuf {
         target_directory().join(self.name)
     }
 
     /// Updates the copy on disk, and returns a cargo command for it. The command runs in the real
     /// workspace, so cargo's configuration and relative paths mean the same as usual.
-    pub fn cargo(&self, subcommand: &str) -> Result<Command> {
+    pub(crate) fn cargo(&self, subcommand: &str) -> Result<Command> {
         let root = self.directory().join("source");
         let updated = fs::create_dir_all(&root).and_then(|()| {
             let lock = fs::File::create(self.directory().join("source.lock"))?;
@@ -120,17 +120,17 @@ impl Variant {
     }
 }
 
-pub fn target_directory() -> PathBuf {
+pub(crate) fn target_directory() -> PathBuf {
     env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()).into()
 }
 
-pub fn read(path: impl AsRef<Path>) -> Result<String> {
+pub(crate) fn read(path: impl AsRef<Path>) -> Result<String> {
     let path = path.as_ref();
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 /// Reads the Rust files below a directory.
-pub fn read_tree(directory: &Path) -> Result<Files> {
+pub(crate) fn read_tree(directory: &Path) -> Result<Files> {
     let mut files = Files::new();
     let entries = fs::read_dir(directory);
     for entry in entries.map_err(|error| format!("{}: {error}", directory.display()))? {

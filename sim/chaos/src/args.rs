@@ -9,7 +9,7 @@ use clap::{Parser, value_parser};
 use quorate_seeds::parse_seeds;
 
 /// The distance between the members' ports, as in `make run`.
-pub const PORT_STEP: u16 = 10;
+pub(crate) const PORT_STEP: u16 = 10;
 const DEFAULT_SEEDS: Range<u64> = 1..11;
 const DEFAULT_FAULT_SECONDS: u32 = 20;
 /// The default time that a program has after the faults.
@@ -25,7 +25,7 @@ const RERUNS: u32 = 5;
 /// program's timing. The exit code is 1 if a seed fails, and 2 if none could be run.
 #[derive(Parser)]
 #[command(version)]
-pub struct Args {
+pub(crate) struct Args {
     /// A seed, or a range that excludes its end [default: 1..11]
     #[arg(long, alias = "seed", value_parser = parse_seeds)]
     seeds: Option<Range<u64>>,
@@ -62,37 +62,37 @@ pub struct Args {
 }
 
 impl Args {
-    pub fn seeds(&self) -> Range<u64> {
+    pub(crate) fn seeds(&self) -> Range<u64> {
         self.seeds.clone().unwrap_or(DEFAULT_SEEDS)
     }
 
-    pub fn fault_time(&self) -> Duration {
+    pub(crate) fn fault_time(&self) -> Duration {
         let default = if self.command.is_empty() { u32::MAX } else { DEFAULT_FAULT_SECONDS };
         seconds(self.fault_seconds.unwrap_or(default))
     }
 
-    pub fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.timeout.map_or(self.fault_time() + seconds(RECOVERY_SECONDS), seconds)
     }
 
-    pub fn warm_up(&self) -> Option<Duration> {
+    pub(crate) fn warm_up(&self) -> Option<Duration> {
         self.warm_up.map(seconds)
     }
 
     /// Returns the time at which a program is killed. The default follows the end of its faults.
-    pub fn deadline(&self, started: Instant, first_connection: Option<Instant>) -> Instant {
+    pub(crate) fn deadline(&self, started: Instant, first_connection: Option<Instant>) -> Instant {
         match (self.timeout, self.warm_up()) {
             (None, Some(warm_up)) => first_connection.unwrap_or(started) + warm_up + self.timeout(),
             (Some(_), _) | (None, None) => started + self.timeout(),
         }
     }
 
-    pub fn runs(&self) -> u32 {
+    pub(crate) fn runs(&self) -> u32 {
         self.repeat.unwrap_or(1)
     }
 
     /// Returns the shell command that runs only this seed.
-    pub fn repeat_command(&self, seed: u64) -> String {
+    pub(crate) fn repeat_command(&self, seed: u64) -> String {
         let program = std::env::args_os().next().unwrap_or_default();
         let mut words = vec![quoted(&program), format!("--seeds {seed}")];
         words.extend(self.fault_seconds.map(|it| format!("--fault-seconds {it}")));

@@ -28,7 +28,7 @@ const MAX_BUFFERED_BYTES: usize = 1 << 20;
 const IDLE_POLLS: u32 = 10;
 
 /// A thread that passes on one output.
-pub struct Forwarder {
+pub(crate) struct Forwarder {
     thread: JoinHandle<()>,
     progress: Arc<Progress>,
 }
@@ -42,7 +42,7 @@ struct Progress {
 impl Forwarder {
     /// Waits for what a killed command has written, however slow our own reader is. It does not wait
     /// for a daemon that has left the process group, and keeps the output open.
-    pub async fn drain(self) {
+    pub(crate) async fn drain(self) {
         let Progress { is_busy, bytes } = &*self.progress;
         let (limit, mut idle_polls) = (bytes.load(Relaxed) + MAX_BUFFERED_BYTES, 0);
         while !self.thread.is_finished() && idle_polls < IDLE_POLLS && bytes.load(Relaxed) < limit {
@@ -53,7 +53,7 @@ impl Forwarder {
 }
 
 /// Redirects the command's stdout and stderr. The threads end once all of its processes have.
-pub fn capture(
+pub(crate) fn capture(
     command: &mut Command,
     record: impl Fn(&str) + Clone + Send + 'static,
 ) -> io::Result<Vec<Forwarder>> {

@@ -15,14 +15,14 @@ use crate::output::{self, Forwarder};
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Dropping this kills the whole group, so that no process reaches the next seed's cluster.
-pub struct Program {
+pub(crate) struct Program {
     child: Child,
     output: Vec<Forwarder>,
 }
 
 impl Program {
     /// Starts a program, and passes each line of its output to `record`.
-    pub fn start(
+    pub(crate) fn start(
         words: &[OsString],
         variables: &[(&str, OsString)],
         record: impl Fn(&str) + Clone + Send + 'static,
@@ -38,12 +38,12 @@ impl Program {
         })
     }
 
-    pub fn exit_status(&mut self) -> io::Result<Option<ExitStatus>> {
+    pub(crate) fn exit_status(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()
     }
 
     /// Sends SIGTERM to the group, and gives the program a moment to clean up.
-    pub async fn terminate(&mut self) -> io::Result<()> {
+    pub(crate) async fn terminate(&mut self) -> io::Result<()> {
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::TERM);
         let deadline = Instant::now() + GRACE_PERIOD;
         while self.exit_status()?.is_none() && Instant::now() < deadline {
@@ -53,7 +53,7 @@ impl Program {
     }
 
     /// Kills the group, and waits for the rest of its output.
-    pub async fn finish(mut self) {
+    pub(crate) async fn finish(mut self) {
         let output = std::mem::take(&mut self.output);
         drop(self);
         for forwarder in output {

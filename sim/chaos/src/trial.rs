@@ -18,7 +18,7 @@ const PREFIX: &str = "quorate-chaos-";
 /// The reason why a command has failed.
 type Failure = Option<String>;
 
-pub struct Trial<'a> {
+pub(crate) struct Trial<'a> {
     args: &'a Args,
     seed: u64,
     cluster: &'a mut LiveCluster,
@@ -26,7 +26,7 @@ pub struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
-    pub fn new(args: &'a Args, seed: u64, cluster: &'a mut LiveCluster) -> io::Result<Self> {
+    pub(crate) fn new(args: &'a Args, seed: u64, cluster: &'a mut LiveCluster) -> io::Result<Self> {
         let directory = TempDir::with_prefix(PREFIX).or_else(|error| {
             let fallback = fs::create_dir_all(&args.out)
                 .and_then(|()| TempDir::with_prefix_in(PREFIX, &args.out));
@@ -39,7 +39,7 @@ impl<'a> Trial<'a> {
         Ok(Self { args, seed, cluster, directory })
     }
 
-    pub async fn run(self) -> io::Result<Failure> {
+    pub(crate) async fn run(self) -> io::Result<Failure> {
         let args = self.args;
         if let Some(error) = self.run_script("--before", args.before.as_ref()).await? {
             return Ok(Some(error));

@@ -23,7 +23,7 @@ const DEFAULT_SEEDS: &str = "1..101";
 #[command(after_help = "Examples:
   quorate-lab new python my-raft
   quorate-lab --stage 1 --dir my-raft -- python3 raft.py")]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     pub subcommand: Option<Subcommand>,
     /// The stages to grade, such as 3 or 1,2,3 [default: all, in order]
@@ -56,7 +56,7 @@ pub struct Args {
 }
 
 #[derive(clap::Subcommand, Debug)]
-pub enum Subcommand {
+pub(crate) enum Subcommand {
     /// Copy a starter, which handles the protocol and contains no Raft
     New {
         kit: Kit,
@@ -74,7 +74,7 @@ fn parse_stage(text: &str) -> Result<Stage, &'static str> {
 
 impl Args {
     /// Returns the command that replays a run, in the form in which the lab was started.
-    pub fn replay_command(&self, stage: Stage, seed: u64, keep: Option<&Keep>) -> String {
+    pub(crate) fn replay_command(&self, stage: Stage, seed: u64, keep: Option<&Keep>) -> String {
         let directory = self.dir.as_ref().map(|path| quote(&path.to_string_lossy()));
         let option = |name: &str, value: Option<String>| {
             value.map(|it| format!(" {name}{it}")).unwrap_or_default()
@@ -96,6 +96,6 @@ impl Args {
 }
 
 /// Quotes a word for the shell, if it needs that.
-pub fn quote(word: &str) -> String {
+pub(crate) fn quote(word: &str) -> String {
     shlex::try_quote(word).expect("an argument or a path has no NUL byte").into_owned()
 }

@@ -21,20 +21,20 @@ const DAMAGE_SEEDS: usize = 10;
 /// The failures that the JSON describes, per stage.
 const MAX_LISTED: usize = 20;
 
-pub struct Grader<'a> {
+pub(crate) struct Grader<'a> {
     args: &'a Args,
     search: Search<'a>,
 }
 
 impl<'a> Grader<'a> {
-    pub fn new(args: &'a Args, program: &'a Program) -> Self {
+    pub(crate) fn new(args: &'a Args, program: &'a Program) -> Self {
         let jobs =
             args.jobs.or(std::thread::available_parallelism().ok()).map_or(1, NonZeroUsize::get);
         Self { args, search: Search { program, jobs } }
     }
 
     /// Returns whether all stages pass.
-    pub fn grade(&self) -> Result<bool, Abort> {
+    pub(crate) fn grade(&self) -> Result<bool, Abort> {
         let stages = if self.args.stage.is_empty() { &Stage::ALL[..] } else { &self.args.stage };
         if self.args.keep.is_some() && (stages.len() > 1 || self.seeds() > 1) {
             return Err(Abort::Error(

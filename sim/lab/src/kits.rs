@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use crate::args::quote;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum Kit {
+pub(crate) enum Kit {
     Python,
     Go,
     Rust,
@@ -41,7 +41,7 @@ impl Kit {
     }
 
     /// Copies the kit, and returns the next steps.
-    pub fn copy(self, directory: &Path) -> Result<String, String> {
+    pub(crate) fn copy(self, directory: &Path) -> Result<String, String> {
         let shown = quote(&directory.to_string_lossy());
         if let Some((name, _)) = self.files().iter().find(|(name, _)| directory.join(name).exists())
         {

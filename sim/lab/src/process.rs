@@ -21,7 +21,7 @@ const POLL_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 
 /// The student's command.
 #[derive(Debug)]
-pub struct Program {
+pub(crate) struct Program {
     pub command: Vec<String>,
     pub directory: Option<PathBuf>,
     /// Set by Ctrl-C, which does not reach the nodes' own process groups.
@@ -30,14 +30,14 @@ pub struct Program {
 
 /// Why the lab cannot go on. None of these is a verdict about Raft.
 #[derive(Debug)]
-pub enum Abort {
+pub(crate) enum Abort {
     Interrupted,
     Error(String),
 }
 
 /// Why a step has failed.
 #[derive(Debug)]
-pub enum StepError {
+pub(crate) enum StepError {
     Exited(String),
     Hung(Hang),
     Flood(&'static str),
@@ -47,7 +47,7 @@ pub enum StepError {
 
 /// Dropping it kills the process and all its children.
 #[derive(Debug)]
-pub struct Process {
+pub(crate) struct Process {
     child: Child,
     stdin: ChildStdin,
     stdout: ChildStdout,
@@ -57,7 +57,7 @@ pub struct Process {
 }
 
 impl Program {
-    pub fn spawn(&self) -> Result<Process, Abort> {
+    pub(crate) fn spawn(&self) -> Result<Process, Abort> {
         let error =
             |error: io::Error| Abort::Error(format!("cannot run {}: {error}", self.command[0]));
         let mut command = Command::new(&self.command[0]);
@@ -90,7 +90,7 @@ impl Program {
 
 impl Process {
     /// Writes one input, and reads lines up to `done`. `printed` receives stderr, also on failure.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         input: &str,
         outputs: &mut Outputs,

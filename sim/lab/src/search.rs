@@ -16,7 +16,7 @@ use crate::run::{Finding, run};
 /// The replay command names the result, so it need not be the same on a slower machine.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(25);
 
-pub struct Search<'a> {
+pub(crate) struct Search<'a> {
     pub program: &'a Program,
     pub jobs: usize,
 }
@@ -24,7 +24,7 @@ pub struct Search<'a> {
 impl Search<'_> {
     /// Runs `plan(0)`, `plan(1)` and so on, and returns the failures by position. `limit` is called
     /// with each failure, and returns how many plans are still of interest.
-    pub fn failures(
+    pub(crate) fn failures(
         &self,
         count: usize,
         plan: impl Fn(usize) -> Plan + Sync,
@@ -56,7 +56,7 @@ impl Search<'_> {
     }
 
     /// Removes nodes, faults and requests for as long as the same property fails (delta debugging).
-    pub fn shrink(&self, plan: &Plan, failure: &Finding) -> Result<Keep, Abort> {
+    pub(crate) fn shrink(&self, plan: &Plan, failure: &Finding) -> Result<Keep, Abort> {
         let (started, property) = (Instant::now(), failure.violation.property);
         let mut keep =
             Keep { nodes: plan.nodes, parts: plan.parts_until(u64::MAX).into_iter().collect() };

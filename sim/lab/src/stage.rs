@@ -3,7 +3,7 @@
 use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Stage {
+pub(crate) enum Stage {
     Elections = 1,
     Replication,
     Persistence,
@@ -13,7 +13,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    pub const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Elections,
         Self::Replication,
         Self::Persistence,
@@ -22,11 +22,11 @@ impl Stage {
         Self::Membership,
     ];
 
-    pub fn number(self) -> u64 {
+    pub(crate) fn number(self) -> u64 {
         self as u64
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Elections => "elections",
             Self::Replication => "replication",

@@ -11,14 +11,14 @@ const MAX_LINES_PER_STEP: usize = 200;
 const MAX_LINE_CHARS: usize = 500;
 
 #[derive(Debug, Default)]
-pub struct Trace {
+pub(crate) struct Trace {
     pub now: Millis,
     pub records: Vec<(Millis, Record)>,
     printed_bytes: usize,
 }
 
 #[derive(Debug)]
-pub enum Record {
+pub(crate) enum Record {
     /// Begins a step. The step's other records follow it.
     Input(NodeId, Input),
     Printed(NodeId, String),
@@ -49,12 +49,12 @@ pub enum Record {
 }
 
 impl Trace {
-    pub fn push(&mut self, record: Record) {
+    pub(crate) fn push(&mut self, record: Record) {
         self.records.push((self.now, record));
     }
 
     /// Records what a node has written to stderr in one step. A traceback is at the end of that.
-    pub fn print(&mut self, node: NodeId, bytes: &[u8]) {
+    pub(crate) fn print(&mut self, node: NodeId, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes).replace('\t', "    ");
         let lines = Vec::from_iter(text.lines());
         let limit = if self.printed_bytes > MAX_PRINTED_BYTES { 1 } else { MAX_LINES_PER_STEP };
@@ -69,7 +69,7 @@ impl Trace {
     }
 
     /// Returns the state of each node after the first `count` records.
-    pub fn logs(&self, machines: NodeId, count: usize) -> Vec<Log> {
+    pub(crate) fn logs(&self, machines: NodeId, count: usize) -> Vec<Log> {
         let of = |node: NodeId| {
             let mut is_down = false;
             for (_, record) in self.records[..count].iter().rev() {
@@ -86,7 +86,7 @@ impl Trace {
 
     /// Describes the first step in which another run of the same plan behaves differently. The text of
     /// messages may differ, because that of a hash map has a random order.
-    pub fn first_difference(&self, other: &Self) -> Option<String> {
+    pub(crate) fn first_difference(&self, other: &Self) -> Option<String> {
         let (ours, theirs) = (self.outline(), other.outline());
         let position =
             (0..ours.len().max(theirs.len())).find(|at| ours.get(*at) != theirs.get(*at))?;
@@ -110,7 +110,7 @@ impl Trace {
     }
 }
 
-pub fn log(report: &Report, is_down: bool) -> Log {
+pub(crate) fn log(report: &Report, is_down: bool) -> Log {
     Log {
         role: if is_down { "down" } else { report.role.name() },
         term: report.term,
@@ -121,7 +121,7 @@ pub fn log(report: &Report, is_down: bool) -> Log {
 }
 
 /// Summarizes a report, as in "is now leader in term 3; last entry 7 of term 2, commit 5".
-pub fn state(report: &Report) -> String {
+pub(crate) fn state(report: &Report) -> String {
     let mut text = format!("is now {} in term {}", report.role.name(), report.term);
     let last = report.last();
     if last.index > 0 || report.commit > 0 {

@@ -15,14 +15,14 @@ const MAX_IDLE: Duration = Duration::from_secs(3);
 const MAX_ELAPSED: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
-pub enum Hang {
+pub(crate) enum Hang {
     Busy(Duration),
     Idle { has_partial_line: bool },
     Slow,
 }
 
 #[derive(Debug)]
-pub struct Watchdog {
+pub(crate) struct Watchdog {
     group: u32,
     max_cpu: Duration,
     max_idle: Duration,
@@ -41,7 +41,7 @@ struct Sample {
 }
 
 impl Watchdog {
-    pub fn new(group: u32, is_first_step: bool) -> Self {
+    pub(crate) fn new(group: u32, is_first_step: bool) -> Self {
         let (max_cpu, max_idle) =
             if is_first_step { (MAX_FIRST_CPU, MAX_FIRST_IDLE) } else { (MAX_CPU, MAX_IDLE) };
         let (last_cpu, idle, now) = (Duration::ZERO, Duration::ZERO, Instant::now());
@@ -57,7 +57,7 @@ impl Watchdog {
         }
     }
 
-    pub fn check(&mut self, has_partial_line: bool) -> Result<(), Hang> {
+    pub(crate) fn check(&mut self, has_partial_line: bool) -> Result<(), Hang> {
         if self.sampled.elapsed() < SAMPLE_INTERVAL {
             return Ok(());
         } else if self.started.elapsed() > MAX_ELAPSED {

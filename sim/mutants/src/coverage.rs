@@ -22,7 +22,7 @@ const BASELINE_CPU_SECONDS: u64 = 600;
 type Reached = BTreeMap<String, BTreeSet<usize>>;
 
 /// The baseline result of a seed.
-pub struct Seed {
+pub(crate) struct Seed {
     pub number: u64,
     /// The hash of all events in the run.
     pub hash: u64,
@@ -30,7 +30,7 @@ pub struct Seed {
 }
 
 /// A test binary, and the mutants that each of its tests reaches.
-pub struct Tests {
+pub(crate) struct Tests {
     pub program: PathBuf,
     /// The duration of the baseline run.
     pub seconds: u64,
@@ -39,7 +39,11 @@ pub struct Tests {
 
 impl Seed {
     /// Runs a seed with no mutant enabled.
-    pub fn observe(simulator: &Path, number: u64, folder: &Path) -> Result<Self, FatalError> {
+    pub(crate) fn observe(
+        simulator: &Path,
+        number: u64,
+        folder: &Path,
+    ) -> Result<Self, FatalError> {
         let mut command = Command::new(simulator);
         let range = format!("{number}..{}", number + 1);
         command.args(["sweep", "--threads", "1", "--seeds", &range]);
@@ -48,14 +52,18 @@ impl Seed {
         Ok(Self { number, hash, mutants: reached.into_values().flatten().collect() })
     }
 
-    pub fn reaches(&self, mutant: usize) -> bool {
+    pub(crate) fn reaches(&self, mutant: usize) -> bool {
         self.mutants.contains(&mutant)
     }
 }
 
 impl Tests {
     /// Runs a test binary with no mutant enabled.
-    pub fn observe(program: PathBuf, core: &Path, folder: &Path) -> Result<Self, FatalError> {
+    pub(crate) fn observe(
+        program: PathBuf,
+        core: &Path,
+        folder: &Path,
+    ) -> Result<Self, FatalError> {
         let file = folder.join(program.file_name().unwrap_or_default());
         let mut command = Command::new(&program);
         // With a single thread, tests would not run on threads named after them.
@@ -65,14 +73,14 @@ impl Tests {
     }
 
     /// Returns the tests that reach `mutant`.
-    pub fn reaching(&self, mutant: usize) -> Vec<&str> {
+    pub(crate) fn reaching(&self, mutant: usize) -> Vec<&str> {
         let reaching = self.by_test.iter().filter(|(_, mutants)| mutants.contains(&mutant));
         reaching.map(|(name, _)| name.as_str()).collect()
     }
 }
 
 /// Parses the hash in a sweep's output, which is the sum of the hashes of its seeds.
-pub fn hash(output: &str) -> u64 {
+pub(crate) fn hash(output: &str) -> u64 {
     let hash = output.lines().find_map(|line| line.strip_prefix("hash: "));
     hash.and_then(|hash| u64::from_str_radix(hash, 16).ok()).unwrap_or_default()
 }

@@ -25,7 +25,7 @@ const MAX_UNCHANGED_RUNS: usize = 32;
 const MIN_CPU_SECONDS: u64 = 6;
 
 /// The simulator and test binaries, with their baseline results.
-pub struct Detectors {
+pub(crate) struct Detectors {
     simulator: PathBuf,
     seeds: Vec<Seed>,
     tests: Vec<Tests>,
@@ -35,7 +35,7 @@ pub struct Detectors {
 
 /// What detected a mutant.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FoundBy {
+pub(crate) enum FoundBy {
     /// A seed, with the violated invariant.
     Seed(u64, String),
     /// A test of the core, after all seeds passed.
@@ -46,7 +46,7 @@ pub enum FoundBy {
 
 impl Detectors {
     /// Builds the binaries, and checks that they pass with no mutant enabled.
-    pub fn build(tree: &Tree, seeds: Range<u64>) -> Result<Self, FatalError> {
+    pub(crate) fn build(tree: &Tree, seeds: Range<u64>) -> Result<Self, FatalError> {
         tree.build(&["build", "--package", "quorate-sim"])?;
         let simulator = tree.root.join("../build/release/quorate-sim");
         let core = tree.root.join("core");
@@ -75,7 +75,7 @@ impl Detectors {
     }
 
     /// Tries to detect a mutant with the seeds, then with the tests.
-    pub fn detect(&self, mutant: usize) -> Result<FoundBy, FatalError> {
+    pub(crate) fn detect(&self, mutant: usize) -> Result<FoundBy, FatalError> {
         let reaching: Vec<_> = self.seeds.iter().filter(|seed| seed.reaches(mutant)).collect();
         let (first, rest) = reaching.split_at(FIRST_BATCH.min(reaching.len()));
         let (second, rest) = rest.split_at((MAX_UNCHANGED_RUNS - FIRST_BATCH).min(rest.len()));
@@ -149,7 +149,7 @@ impl Detectors {
 }
 
 /// Returns the first failed test in a test binary's output.
-pub fn failed_test(output: &str) -> Option<&str> {
+pub(crate) fn failed_test(output: &str) -> Option<&str> {
     let mut lines = output.lines().filter_map(|line| line.strip_prefix("test "));
     lines.find_map(|line| line.strip_suffix(" ... FAILED"))
 }

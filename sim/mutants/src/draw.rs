@@ -13,7 +13,7 @@ use crate::mutations::{Kind, Mutation};
 
 /// A mutation and the file that it applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Mutant {
+pub(crate) struct Mutant {
     /// Relative to the workspace root.
     pub file: PathBuf,
     pub mutation: Mutation,
@@ -27,7 +27,7 @@ impl Mutant {
 }
 
 /// Samples up to `count` mutants.
-pub fn draw(possible: Vec<Mutant>, seed: u64, count: usize) -> Vec<Mutant> {
+pub(crate) fn draw(possible: Vec<Mutant>, seed: u64, count: usize) -> Vec<Mutant> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut kinds: Vec<Vec<Mutant>> = vec![Vec::new(); Kind::ALL.len()];
     for mutant in possible {

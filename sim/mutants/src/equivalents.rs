@@ -13,18 +13,18 @@ use std::path::{Path, PathBuf};
 
 /// A mutant as a diff, with `-` for the original lines and `+` for the mutated ones.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Difference {
+pub(crate) struct Difference {
     pub file: PathBuf,
     /// Trimmed, so that reindenting does not invalidate an entry.
     lines: Vec<(char, String)>,
 }
 
 /// The equivalent mutants, each with its justification.
-pub struct Equivalents(BTreeMap<Difference, String>);
+pub(crate) struct Equivalents(BTreeMap<Difference, String>);
 
 impl Difference {
     /// Parses the lines that start with `-` or `+`.
-    pub fn new(file: &Path, marked: &str) -> Self {
+    pub(crate) fn new(file: &Path, marked: &str) -> Self {
         let lines = marked.lines().filter_map(|line| {
             let mark = line.chars().next().filter(|mark| "-+".contains(*mark))?;
             Some((mark, line[1..].trim().to_owned()))
@@ -41,7 +41,7 @@ impl Difference {
 
 impl Equivalents {
     /// Parses entries separated by blank lines. Lines that start with `#` are comments.
-    pub fn read(text: &str) -> Self {
+    pub(crate) fn read(text: &str) -> Self {
         let text: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
         let entries = text.split(|line| line.trim().is_empty()).filter(|entry| !entry.is_empty());
         Self(
@@ -58,12 +58,12 @@ impl Equivalents {
     }
 
     /// Returns why a mutant is equivalent, if it is listed.
-    pub fn reason(&self, difference: &Difference) -> Option<&str> {
+    pub(crate) fn reason(&self, difference: &Difference) -> Option<&str> {
         self.0.get(difference).map(String::as_str)
     }
 
     /// Returns the entries whose original lines no longer exist.
-    pub fn stale_entries(&self, sources: &BTreeMap<PathBuf, String>) -> Vec<&Difference> {
+    pub(crate) fn stale_entries(&self, sources: &BTreeMap<PathBuf, String>) -> Vec<&Difference> {
         let is_there = |it: &&Difference| sources.get(&it.file).is_some_and(|text| it.is_in(text));
         self.0.keys().filter(|it| !is_there(it)).collect()
     }

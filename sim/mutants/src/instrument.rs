@@ -21,10 +21,10 @@ use crate::mutations::Kind;
 use crate::{FatalError, run};
 
 /// The environment variable that selects the mutant.
-pub const SWITCH: &str = "QUORATE_MUTANT";
+pub(crate) const SWITCH: &str = "QUORATE_MUTANT";
 
 /// The environment variable that names the coverage file.
-pub const REACHED: &str = "QUORATE_REACHED";
+pub(crate) const REACHED: &str = "QUORATE_REACHED";
 
 /// The sources that are mutated.
 const RAFT: &str = "core/raft/src";
@@ -33,7 +33,7 @@ const CORE: &str = "core/src";
 const SWITCH_MODULE: (&str, &str) = ("core/raft/src/mutant.rs", include_str!("../switch.rs"));
 
 /// The copies of the workspace.
-pub struct Tree {
+pub(crate) struct Tree {
     /// The copy in which the binaries are built.
     pub root: PathBuf,
     /// The copy in which mutants are type-checked.
@@ -51,7 +51,7 @@ struct MutantSite {
 
 impl Tree {
     /// Copies the workspace into `folder`, and loads the sources to be mutated.
-    pub fn copy(workspace: &Path, folder: &Path) -> Result<Self, FatalError> {
+    pub(crate) fn copy(workspace: &Path, folder: &Path) -> Result<Self, FatalError> {
         let (root, draft) = (folder.join("tree"), folder.join("draft"));
         let mut sources = BTreeMap::new();
         let listed = run(Command::new("git").arg("ls-files").current_dir(workspace))?;
@@ -71,7 +71,7 @@ impl Tree {
     }
 
     /// Instruments the sources with up to `count` mutants that compile, and returns those.
-    pub fn instrument(
+    pub(crate) fn instrument(
         &self,
         mut mutants: Vec<Mutant>,
         count: usize,
@@ -146,7 +146,7 @@ impl Tree {
     }
 
     /// Runs cargo in the instrumented copy, and returns its output.
-    pub fn build(&self, arguments: &[&str]) -> Result<String, FatalError> {
+    pub(crate) fn build(&self, arguments: &[&str]) -> Result<String, FatalError> {
         run(cargo(&self.root, arguments[0]).args(&arguments[1..]))
     }
 }

@@ -22,7 +22,7 @@ use syn::{
 
 /// The mutation operators.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Replaces a comparison operator.
     Comparison,
     /// Replaces a condition with `true` or `false`.
@@ -41,7 +41,7 @@ pub enum Kind {
 
 impl Kind {
     /// All mutation operators.
-    pub const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Comparison,
         Self::Condition,
         Self::Operand,
@@ -54,7 +54,7 @@ impl Kind {
 
 /// One edit to a source file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Mutation {
+pub(crate) struct Mutation {
     pub kind: Kind,
     /// The bytes that are replaced.
     pub range: Range<usize>,
@@ -62,7 +62,7 @@ pub struct Mutation {
 }
 
 /// Returns all possible mutations of a source file.
-pub fn find(source: &str) -> syn::Result<Vec<Mutation>> {
+pub(crate) fn find(source: &str) -> syn::Result<Vec<Mutation>> {
     let file = syn::parse_file(source)?;
     let mut finder =
         Finder { source, mutations: Vec::new(), locals: Vec::new(), fields: fields(&file) };

@@ -20,7 +20,7 @@ const WALL_TIME_FACTOR: u64 = 40;
 
 /// Whether a binary runs a mutant or records coverage.
 #[derive(Clone, Copy)]
-pub enum RunMode<'a> {
+pub(crate) enum RunMode<'a> {
     /// Enables this mutant.
     Mutant(usize),
     /// Enables no mutant, and writes the mutants that it reaches to this file.
@@ -28,7 +28,7 @@ pub enum RunMode<'a> {
 }
 
 /// How a process exited.
-pub enum Exit {
+pub(crate) enum Exit {
     /// It succeeded, with this output.
     Passed(String),
     /// It failed, with this output.
@@ -38,7 +38,11 @@ pub enum Exit {
 }
 
 /// Runs `program` with limited memory and at most `seconds` of CPU time.
-pub fn run(program: &mut Command, mode: RunMode<'_>, seconds: u64) -> Result<Exit, FatalError> {
+pub(crate) fn run(
+    program: &mut Command,
+    mode: RunMode<'_>,
+    seconds: u64,
+) -> Result<Exit, FatalError> {
     let mut command = Command::new("sh");
     let bounded = format!("ulimit -v {MAX_MEMORY_KIB}; exec \"$0\" \"$@\"");
     let limit = seconds * 100;

@@ -7,7 +7,7 @@ use crate::draw::Mutant;
 use crate::equivalents::{Difference, Equivalents};
 
 /// The results so far.
-pub struct Report {
+pub(crate) struct Report {
     equivalents: Equivalents,
     /// The detecting seed of each mutant that the simulator found.
     seeds: Vec<u64>,
@@ -20,13 +20,13 @@ pub struct Report {
 
 impl Report {
     /// Creates an empty report.
-    pub fn new(equivalents: Equivalents) -> Self {
+    pub(crate) fn new(equivalents: Equivalents) -> Self {
         let (seeds, survivors) = (Vec::new(), Vec::new());
         Self { equivalents, seeds, by_tests_alone: 0, equivalent: 0, survivors }
     }
 
     /// Prints and records the result of one mutant.
-    pub fn add(&mut self, source: &str, (number, mutant): (usize, &Mutant), found: FoundBy) {
+    pub(crate) fn add(&mut self, source: &str, (number, mutant): (usize, &Mutant), found: FoundBy) {
         let (line, marked) = difference(source, mutant);
         let known = self.equivalents.reason(&Difference::new(&mutant.file, &marked));
         let location = format!("  {}:{line}\n{marked}", mutant.file.display());
@@ -57,7 +57,7 @@ impl Report {
     }
 
     /// Prints the survivors and the totals.
-    pub fn finish(mut self, seeds: &Range<u64>) {
+    pub(crate) fn finish(mut self, seeds: &Range<u64>) {
         self.seeds.sort_unstable();
         let (found, tests, equivalent) = (self.seeds.len(), self.by_tests_alone, self.equivalent);
         let left = self.survivors.len();

@@ -14,7 +14,7 @@ use serde_json::Value;
 const STEP: usize = 1000;
 
 /// Converts a transcript to the page's JSON.
-pub fn story(text: &str) -> Value {
+pub(crate) fn story(text: &str) -> Value {
     let members =
         (1..=7).rev().find(|member| text.contains(&format!("\nn{member}: "))).unwrap_or(1);
     let mut plan = Plan::default();

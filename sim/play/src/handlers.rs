@@ -72,7 +72,7 @@ const HANDLERS: &[(&str, &[(File, &str)])] = &[
 
 /// A function with its doc comment.
 #[derive(Debug, Serialize)]
-pub struct Excerpt {
+pub(crate) struct Excerpt {
     name: &'static str,
     path: &'static str,
     /// The number of the first line, starting at 1.
@@ -81,7 +81,7 @@ pub struct Excerpt {
 }
 
 /// Returns the source of every rule, or an error that names a missing function.
-pub fn excerpts() -> Result<BTreeMap<&'static str, Vec<Excerpt>>, String> {
+pub(crate) fn excerpts() -> Result<BTreeMap<&'static str, Vec<Excerpt>>, String> {
     let find = |&(file, name): &(File, &'static str)| {
         extract(file, name).ok_or_else(|| {
             format!("{} must define `fn {name}` exactly once; update {}", file.path, file!())

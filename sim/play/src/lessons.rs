@@ -11,7 +11,7 @@ use crate::milestones::Milestones;
 
 /// The default plan. Latencies are long enough to watch messages travel, and timeouts are generous.
 /// Members write only the entries of the paper. The last client is an operator.
-pub const CLUSTER: &str = "\
+pub(crate) const CLUSTER: &str = "\
 quorate plan 3
 duration 600s
 publish-attributes off
@@ -35,11 +35,11 @@ client-timeout 8s
 client-failover off
 ";
 
-pub type Goal = fn(&Milestones) -> bool;
+pub(crate) type Goal = fn(&Milestones) -> bool;
 
 /// A starting plan and a goal.
 #[derive(Debug, Serialize)]
-pub struct Lesson {
+pub(crate) struct Lesson {
     /// The identifier in the page and in links.
     name: &'static str,
     /// Where the topic comes from: a section of the Raft paper or thesis, or etcd.
@@ -57,7 +57,7 @@ pub struct Lesson {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Flaw {
+pub(crate) struct Flaw {
     fix: Fix,
     /// The invariant that the damage violates. Without one, the damage is a milestone.
     breaks: Option<&'static str>,
@@ -85,7 +85,7 @@ impl Flaw {
 }
 
 /// Looks up a lesson by name.
-pub fn find(name: &str) -> Result<&'static Lesson, String> {
+pub(crate) fn find(name: &str) -> Result<&'static Lesson, String> {
     let found = LESSONS.iter().find(|lesson| lesson.name == name);
     found.ok_or_else(|| format!("unknown lesson: {name}"))
 }
@@ -100,7 +100,7 @@ macro_rules! as_in_the_paper {
 const N1_LEADS: &str = "fault 1 at 100ms for 0s timeout 1";
 
 /// All lessons: first Raft, in the order of the paper, then etcd.
-pub static LESSONS: &[Lesson] = &[
+pub(crate) static LESSONS: &[Lesson] = &[
     Lesson {
         name: "elections",
         source: "Raft §5.2",

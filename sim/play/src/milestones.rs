@@ -9,7 +9,7 @@ use quorate_sim::run::world::{Look, RaftState};
 
 /// What has happened so far.
 #[derive(Debug, Default)]
-pub struct Milestones {
+pub(crate) struct Milestones {
     members: usize,
     unfenced: bool,
     /// The leader of each term.
@@ -50,7 +50,7 @@ pub struct Milestones {
 }
 
 impl Milestones {
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         Self {
             members: plan.settings.members as usize,
             unfenced: plan.settings.unfenced_writes,
@@ -59,7 +59,7 @@ impl Milestones {
     }
 
     /// Records a line of the trace.
-    pub fn read(&mut self, line: &str) {
+    pub(crate) fn read(&mut self, line: &str) {
         let is_denial = line.contains(" receive ") && line.ends_with(" vote no");
         self.has_denied_vote |= is_denial;
         self.has_denied_vote_after_restart |= is_denial && self.has_restarted;
@@ -78,7 +78,7 @@ impl Milestones {
     }
 
     /// Records the current state of the members.
-    pub fn note(&mut self, views: &[Look], states: &[RaftState], counters: &Counters) {
+    pub(crate) fn note(&mut self, views: &[Look], states: &[RaftState], counters: &Counters) {
         for (member, view) in views.iter().enumerate() {
             match view.role.as_str() {
                 "leader" => {
@@ -177,22 +177,22 @@ impl Milestones {
     }
 
     /// Records the outcome of the run.
-    pub fn end(&mut self, outcome: &Outcome) {
+    pub(crate) fn end(&mut self, outcome: &Outcome) {
         self.passed = outcome.verdict.is_ok();
         self.counters = outcome.counters.clone();
     }
 
     /// Returns whether a leader has crashed, and a later term has had a leader.
-    pub fn has_replaced_crashed_leader(&self) -> bool {
+    pub(crate) fn has_replaced_crashed_leader(&self) -> bool {
         self.crashed_term.is_some_and(|crashed| self.leaders.keys().any(|term| *term > crashed))
     }
 
-    pub fn has_expired_key(&self) -> bool {
+    pub(crate) fn has_expired_key(&self) -> bool {
         self.has_expired_key
     }
 
     /// Returns whether a term had several candidates and ended without a leader.
-    pub fn had_split_vote(&self) -> bool {
+    pub(crate) fn had_split_vote(&self) -> bool {
         let newest = self.candidates.keys().chain(self.leaders.keys()).max();
         self.candidates.iter().any(|(term, candidates)| {
             candidates.len() > 1 && !self.leaders.contains_key(term) && newest > Some(term)
@@ -200,59 +200,59 @@ impl Milestones {
     }
 
     /// Returns whether a member has applied a write that was committed while it was down.
-    pub fn has_caught_up(&self) -> bool {
+    pub(crate) fn has_caught_up(&self) -> bool {
         self.has_caught_up
     }
 
-    pub fn has_denied_vote(&self) -> bool {
+    pub(crate) fn has_denied_vote(&self) -> bool {
         self.has_denied_vote
     }
 
-    pub fn has_denied_vote_after_restart(&self) -> bool {
+    pub(crate) fn has_denied_vote_after_restart(&self) -> bool {
         self.has_denied_vote_after_restart
     }
 
     /// Returns whether an entry was overwritten after a majority had stored it.
-    pub fn has_overwritten_majority(&self) -> bool {
+    pub(crate) fn has_overwritten_majority(&self) -> bool {
         self.has_overwritten_majority
     }
 
     /// Returns whether a returning member has deposed a leader that had a majority.
-    pub fn was_disrupted(&self) -> bool {
+    pub(crate) fn was_disrupted(&self) -> bool {
         self.was_disrupted
     }
 
     /// Returns whether a pre-candidate has followed a leader again, without a new term.
-    pub fn has_rejoined_after_pre_vote(&self) -> bool {
+    pub(crate) fn has_rejoined_after_pre_vote(&self) -> bool {
         self.has_rejoined_after_pre_vote
     }
 
-    pub fn has_ended_read_at_deposed_leader(&self) -> bool {
+    pub(crate) fn has_ended_read_at_deposed_leader(&self) -> bool {
         self.has_ended_read_at_deposed_leader
     }
 
     /// Returns how often one key has been written.
-    pub fn highest_version(&self) -> i64 {
+    pub(crate) fn highest_version(&self) -> i64 {
         self.highest_version
     }
 
     /// Returns whether the number of voters has exceeded the initial cluster size.
-    pub fn has_grown(&self) -> bool {
+    pub(crate) fn has_grown(&self) -> bool {
         self.max_voters > self.members
     }
 
     /// Returns the value of a counter.
-    pub fn count(&self, counter: Counter) -> u64 {
+    pub(crate) fn count(&self, counter: Counter) -> u64 {
         self.counters.get(counter)
     }
 
     /// Returns whether watch events were delivered after a watch was resumed.
-    pub fn has_resumed_watch(&self) -> bool {
+    pub(crate) fn has_resumed_watch(&self) -> bool {
         self.events_at_resume.is_some_and(|events| self.count(Counter::WatchEvents) > events)
     }
 
     /// Returns whether the run finished without a violation, and included fenced writes.
-    pub fn was_fenced(&self) -> bool {
+    pub(crate) fn was_fenced(&self) -> bool {
         !self.unfenced && self.passed && self.count(Counter::FencedWrites) > 0
     }
 }

@@ -19,7 +19,7 @@ use crate::lessons::Goal;
 use crate::milestones::Milestones;
 
 /// A run in progress.
-pub struct Session {
+pub(crate) struct Session {
     plan: Plan,
     bug: Option<Bug>,
     /// None once the run is over.
@@ -72,7 +72,7 @@ impl fmt::Debug for Session {
 
 impl Session {
     /// Creates a run that has not processed any event yet.
-    pub fn new(plan: Plan, bug: Option<Bug>, goal: Option<Goal>) -> Self {
+    pub(crate) fn new(plan: Plan, bug: Option<Bug>, goal: Option<Goal>) -> Self {
         let lines = Recorder::default();
         let world = World::new(plan.clone(), bug, Some(lines.reader(None)));
         Self {
@@ -93,7 +93,7 @@ impl Session {
     }
 
     /// Runs until time `to`, and returns the changes since the last call.
-    pub fn run(&mut self, to: Micros) -> Value {
+    pub(crate) fn run(&mut self, to: Micros) -> Value {
         while let Some(steps) = &mut self.steps {
             match steps.due() {
                 Some(due) if due <= to => {
@@ -156,7 +156,7 @@ impl Session {
     }
 
     /// Checks the client history so far, and returns the verdict.
-    pub fn check_history(&self) -> Value {
+    pub(crate) fn check_history(&self) -> Value {
         if let Some(outcome) = &self.outcome {
             return verdict(&self.plan, outcome);
         }

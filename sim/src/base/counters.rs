@@ -11,7 +11,6 @@ macro_rules! counters {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
         /// An event that is counted. The names appear in stored plans.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        #[non_exhaustive]
         pub enum Counter {
             $($(#[doc = $doc])+ $variant,)+
         }
@@ -482,7 +481,6 @@ impl Counters {
     }
 
     /// Returns the number of runs in which an event happened.
-    #[doc(hidden)]
     #[must_use]
     pub fn runs_with(&self, counter: Counter) -> u64 {
         self.runs[counter as usize].max(self.get(counter).min(1))

@@ -1,3 +1,3 @@
 //! A hash map for trusted keys. Its hasher is fast, and has a fixed seed so that runs repeat.
 
-pub type FastMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
+pub(crate) type FastMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;

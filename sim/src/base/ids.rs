@@ -3,11 +3,11 @@
 use quorate_core::types::NodeId;
 
 /// Returns the ID of the member at an index.
-pub fn id(member: usize) -> NodeId {
+pub(crate) fn id(member: usize) -> NodeId {
     NodeId(member as u64 + 1)
 }
 
 /// Returns the index of the member with an ID.
-pub fn index_of(node: NodeId) -> usize {
+pub(crate) fn index_of(node: NodeId) -> usize {
     node.0 as usize - 1
 }

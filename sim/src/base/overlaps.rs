@@ -11,7 +11,6 @@ use std::fmt;
 
 /// Work that a member does in several steps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Activity {
     /// An entry is suspended between two steps.
     Apply,

@@ -18,33 +18,33 @@ use quorate_core::quorum::Configuration;
 use quorate_core::types::NodeId;
 
 /// The default of `--max-request-bytes`.
-pub const MAX_REQUEST_BYTES: usize = 1536 << 10;
+pub(crate) const MAX_REQUEST_BYTES: usize = 1536 << 10;
 /// The maximum TTL of a lease, in seconds (LE-2).
-pub const MAX_TTL: i64 = 9_000_000_000;
+pub(crate) const MAX_TTL: i64 = 9_000_000_000;
 /// The default of `--max-txn-ops` (TX-9).
-pub const MAX_TXN_OPS: usize = 128;
+pub(crate) const MAX_TXN_OPS: usize = 128;
 /// The maximum nesting of transactions (TX-10).
-pub const MAX_TXN_DEPTH: usize = 45;
+pub(crate) const MAX_TXN_DEPTH: usize = 45;
 
 /// Whether a transaction bypasses the Raft log: both branches contain only ranges (KV-23).
-pub fn is_read_only(txn: &TxnRequest) -> bool {
+pub(crate) fn is_read_only(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).all(|op| matches!(op.request, Some(Op::RequestRange(_))))
 }
 
 /// Whether a transaction is read-only and has a linearizable range in either branch (KV-23).
-pub fn is_linearizable_read(txn: &TxnRequest) -> bool {
+pub(crate) fn is_linearizable_read(txn: &TxnRequest) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure);
     is_read_only(txn)
         && ops.any(|op| matches!(&op.request, Some(Op::RequestRange(it)) if !it.serializable))
 }
 
 /// Whether a node votes in either half of a configuration.
-pub fn is_voter(configuration: &Configuration, node: NodeId) -> bool {
+pub(crate) fn is_voter(configuration: &Configuration, node: NodeId) -> bool {
     configuration.voters.contains(&node) || configuration.outgoing.contains(&node)
 }
 
 /// Whether more than half of the voters agree; in a joint configuration, of both sets (§6).
-pub fn is_quorum(configuration: &Configuration, agrees: impl Fn(NodeId) -> bool) -> bool {
+pub(crate) fn is_quorum(configuration: &Configuration, agrees: impl Fn(NodeId) -> bool) -> bool {
     let is_majority =
         |set: &BTreeSet<NodeId>| 2 * set.iter().filter(|node| agrees(**node)).count() > set.len();
     let Configuration { voters, outgoing } = configuration;
@@ -53,7 +53,7 @@ pub fn is_quorum(configuration: &Configuration, agrees: impl Fn(NodeId) -> bool)
 
 /// Returns an equivalent compare with a known target, a known operator and a matching operand
 /// (TX-6).
-pub fn canonical_compare(compare: &Compare) -> Compare {
+pub(crate) fn canonical_compare(compare: &Compare) -> Compare {
     use CompareResult::{Equal, Greater, Less, NotEqual};
     let with = |target: CompareTarget, result: CompareResult, operand| Compare {
         target: target.into(),

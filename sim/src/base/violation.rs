@@ -8,7 +8,6 @@ macro_rules! invariants {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal $(formerly $old:literal)?,)+) => {
         /// What must hold in every run.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        #[non_exhaustive]
         pub enum Invariant {
             $($(#[doc = $doc])+ $variant,)+
         }
@@ -222,7 +221,6 @@ impl fmt::Display for Invariant {
 
 /// An invariant that does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Violation {
     /// The invariant.
     pub invariant: Invariant,

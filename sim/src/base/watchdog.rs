@@ -65,7 +65,7 @@ pub fn watch(report: impl Fn(Violation) -> String + Send + Sync + 'static) -> Gu
 }
 
 /// Wraps `work` for another thread, so that its steps count toward the current thread's run.
-pub fn share_step_counter<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+pub(crate) fn share_step_counter<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let steps = STEPS.with_borrow(Arc::clone);
     move || {
         STEPS.set(steps);
@@ -74,7 +74,7 @@ pub fn share_step_counter<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
 }
 
 /// Records that the current thread's run has made progress.
-pub fn step() {
+pub(crate) fn step() {
     STEPS.with_borrow(|steps| steps.store(steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed));
 }
 

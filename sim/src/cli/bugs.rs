@@ -19,7 +19,7 @@ use super::source::read_plan;
 use crate::{CliError, CliResult, check_build, file_error, text_file};
 
 #[derive(Args)]
-pub struct BugsArgs {
+pub(crate) struct BugsArgs {
     /// Maximum number of seeds to try for each bug.
     #[arg(long, default_value_t = 20_000)]
     max_seeds: u64,
@@ -46,7 +46,7 @@ pub struct BugsArgs {
     regressions: PathBuf,
 }
 
-pub fn hunt_all(args: &BugsArgs) -> CliResult {
+pub(crate) fn hunt_all(args: &BugsArgs) -> CliResult {
     check_build(args.engine, Bug::all().next())?;
     let selected: Vec<Bug> = args.bug.map_or_else(|| Bug::all().collect(), |only| vec![only]);
     say!("{}", bugs::TABLE_HEADER);
@@ -107,7 +107,7 @@ fn record(seeds: &Seeds, bug: Bug, list: Option<&Path>) -> Result<(), CliError> 
 }
 
 /// Reads the seeds from a list, which need not exist yet, or else from the `.bugs` files.
-pub fn read_seeds(list: Option<&Path>) -> Result<Seeds, CliError> {
+pub(crate) fn read_seeds(list: Option<&Path>) -> Result<Seeds, CliError> {
     let Some(file) = list else { return Ok(Seeds::recorded()) };
     match text_file::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Seeds::default()),

@@ -7,12 +7,12 @@ use quorate_sim::run::Outcome;
 
 const WIDTH: usize = 118;
 
-pub fn is_terminal() -> bool {
+pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
 /// Prints the counters, the verdict and the hash of a run.
-pub fn show_outcome(outcome: &Outcome) {
+pub(crate) fn show_outcome(outcome: &Outcome) {
     let mut text = outcome.to_string();
     if is_terminal() {
         text = text.replacen(&outcome.counters.to_string(), &paragraph(&outcome.counters), 1);

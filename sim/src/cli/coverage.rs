@@ -20,7 +20,7 @@ use crate::{CliError, CliResult, progress};
 const REPLAY_EVERY: u64 = 100;
 
 #[derive(Args)]
-pub struct CoverageArgs {
+pub(crate) struct CoverageArgs {
     /// A seed, or a range such as 1..1000 (the end is exclusive).
     #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..10001")]
     seeds: Range<u64>,
@@ -32,7 +32,7 @@ pub struct CoverageArgs {
     workers: NonZeroUsize,
 }
 
-pub fn coverage(args: &CoverageArgs) -> CliResult {
+pub(crate) fn coverage(args: &CoverageArgs) -> CliResult {
     if env::var_os("LLVM_PROFILE_FILE").is_none() {
         return Err(CliError("this command runs under cargo-llvm-cov; use make coverage".into()));
     }

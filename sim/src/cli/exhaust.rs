@@ -15,7 +15,7 @@ use crate::{CliError, CliResult, check_build};
 
 /// What to try.
 #[derive(Args)]
-pub struct ExhaustArgs {
+pub(crate) struct ExhaustArgs {
     #[command(flatten)]
     bounds: Bounds,
     /// Run several searches with separate bounds: elections with crashes, alone and combined with
@@ -28,7 +28,7 @@ pub struct ExhaustArgs {
 }
 
 /// Runs the searches, and prints their results and the shortest path to a violation.
-pub fn exhaust(args: &ExhaustArgs) -> CliResult {
+pub(crate) fn exhaust(args: &ExhaustArgs) -> CliResult {
     check_build(Engine::Raw, args.planted)?;
     if !args.bounds.are_sound() {
         return Err(CliError(UNSOUND.to_owned()));

@@ -12,7 +12,7 @@ use super::source::{IgnoreArg, read_text, show_ignored};
 use crate::{CliError, CliResult, file_error, progress, show};
 
 #[derive(Args)]
-pub struct ExperimentArgs {
+pub(crate) struct ExperimentArgs {
     /// An experiment file, or a shipped experiment: figure-16, partial-partitions or regions.
     name: Option<PathBuf>,
     /// Directory for the results (default: target/experiments/NAME).
@@ -28,7 +28,7 @@ pub struct ExperimentArgs {
     print: bool,
 }
 
-pub fn experiment(args: &ExperimentArgs) -> CliResult {
+pub(crate) fn experiment(args: &ExperimentArgs) -> CliResult {
     let name = args.name.as_deref().ok_or_else(|| not_found("no experiment was named"))?;
     let text = match Experiment::SHIPPED.iter().find(|(shipped, _)| Path::new(shipped) == name) {
         Some((_, text)) if !name.is_file() => (*text).to_owned(),

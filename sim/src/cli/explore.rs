@@ -28,7 +28,7 @@ const DEFAULT_MAX_RUNS: u64 = 1000;
 const TABLE_HEADER: &str = "bug                             random     time guided     time";
 
 #[derive(Args)]
-pub struct ExploreArgs {
+pub(crate) struct ExploreArgs {
     /// Time limit for the search, in minutes.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
@@ -66,7 +66,7 @@ pub struct ExploreArgs {
     seeds: Option<PathBuf>,
 }
 
-pub fn explore(args: &ExploreArgs) -> CliResult {
+pub(crate) fn explore(args: &ExploreArgs) -> CliResult {
     check_build(Engine::Raw, args.bug.or(args.compare.and(Bug::all().next())))?;
     let by_clock = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_secs());
     let seed = args.seed.unwrap_or_else(by_clock);

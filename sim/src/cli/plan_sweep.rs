@@ -20,7 +20,7 @@ use crate::CliError;
 const DIRECTORY: &str = "target/sweep";
 
 /// A valid plan file.
-pub struct PlanSweep<'a> {
+pub(crate) struct PlanSweep<'a> {
     file: &'a Path,
     /// The plan stays text, because `workload` expands differently for each seed.
     text: String,
@@ -30,7 +30,7 @@ pub struct PlanSweep<'a> {
 
 impl<'a> PlanSweep<'a> {
     /// Fails if the plan is invalid, or cannot be shrunk in the `requested` format.
-    pub fn read(
+    pub(crate) fn read(
         file: &'a Path,
         requested: Option<Format>,
         ignored: Option<Ignored>,
@@ -53,7 +53,7 @@ impl<'a> PlanSweep<'a> {
     }
 
     /// Runs the seeds, and warns of the lines that had no effect.
-    pub fn run(&self, sweep: &Sweep, bar: &ProgressBar) -> Tally {
+    pub(crate) fn run(&self, sweep: &Sweep, bar: &ProgressBar) -> Tally {
         let counts = Mutex::new(WarningCounts::default());
         let counts = || counts.lock().unwrap_or_else(PoisonError::into_inner);
         let tally = sweep.run_plans(
@@ -68,7 +68,7 @@ impl<'a> PlanSweep<'a> {
     }
 
     /// Prints a failure, and saves its plan for a replay.
-    pub fn report(&self, failure: &Failure) {
+    pub(crate) fn report(&self, failure: &Failure) {
         let Failure { seed, engine, violation, .. } = failure;
         say!("seed {seed}, engine {engine}: {violation}");
         let path = self.saved(*seed);
@@ -79,12 +79,12 @@ impl<'a> PlanSweep<'a> {
         }
     }
 
-    pub fn replay(&self, failure: &Failure) -> Replay {
+    pub(crate) fn replay(&self, failure: &Failure) -> Replay {
         let Failure { seed, engine, planted, .. } = *failure;
         Replay::new(self.plan(seed), Origin::File(self.saved(seed)), engine, planted)
     }
 
-    pub fn shrink(&self, failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
+    pub(crate) fn shrink(&self, failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
         let (plan, origin) = (self.plan(failure.seed), Origin::File(self.saved(failure.seed)));
         shrink_plan(plan, origin, failure.planted, format, self.format)
     }

@@ -21,7 +21,7 @@ use super::source::{Source, show_ignored};
 use crate::{CliError, CliResult, check_build, file_error, show};
 
 #[derive(Args)]
-pub struct RunArgs {
+pub(crate) struct RunArgs {
     #[command(flatten)]
     source: Source,
     /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
@@ -44,7 +44,7 @@ pub struct RunArgs {
     world: Option<SmallWorld>,
 }
 
-pub fn run_one(args: &RunArgs) -> CliResult {
+pub(crate) fn run_one(args: &RunArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let (plan, _) = args.source.read(args.planted)?;
     if let Some(world) = args.world {

@@ -21,7 +21,7 @@ use super::source::Source;
 use crate::{CliError, CliResult, check_build, file_error, show};
 
 #[derive(Args)]
-pub struct ShrinkArgs {
+pub(crate) struct ShrinkArgs {
     #[command(flatten)]
     source: Source,
     /// Format of the result: 2 or 3 (default: 2, unless the input is in format 3 or the plan needs
@@ -52,7 +52,7 @@ struct Job {
     out: Option<PathBuf>,
 }
 
-pub fn shrink_one(args: &ShrinkArgs) -> CliResult {
+pub(crate) fn shrink_one(args: &ShrinkArgs) -> CliResult {
     args.source.adapt_to(args.format);
     let (plan, default) = args.source.read(args.bug)?;
     let bug = args.bug.or_else(|| plan.expect.broken.map(|broken| broken.bug));
@@ -64,12 +64,12 @@ pub fn shrink_one(args: &ShrinkArgs) -> CliResult {
 }
 
 /// Shrinks the plan of a failed seed of a sweep.
-pub fn shrink_failure(failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
+pub(crate) fn shrink_failure(failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
     shrink_plan(failure.plan(), failure.origin(), failure.planted, format, Format::V2)
 }
 
 /// Shrinks a plan within the default budget.
-pub fn shrink_plan(
+pub(crate) fn shrink_plan(
     plan: Plan,
     origin: Origin,
     bug: Option<Bug>,
@@ -163,7 +163,7 @@ fn with_progress<T>(work: impl FnOnce(&mut dyn FnMut(u64, Size)) -> T) -> T {
 }
 
 /// Creates a spinner for an unknown number of runs.
-pub fn runs_bar(template: &str) -> ProgressBar {
+pub(crate) fn runs_bar(template: &str) -> ProgressBar {
     let bar = ProgressBar::new_spinner();
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);

@@ -16,7 +16,7 @@ use crate::{CliError, CliResult, file_error, show, text_file};
 const MAX_MESSAGES: usize = 10;
 
 #[derive(Args)]
-pub struct Source {
+pub(crate) struct Source {
     /// Seed from which the plan is generated.
     #[arg(long, required_unless_present = "plan")]
     seed: Option<u64>,
@@ -30,7 +30,7 @@ pub struct Source {
 }
 
 #[derive(Args)]
-pub struct IgnoreArg {
+pub(crate) struct IgnoreArg {
     /// Skip these checks, and continue to the next violation: commit-rule, leader-completeness, or
     /// both with a comma. This replaces a plan's `ignore` line.
     #[arg(long = "ignore", value_name = "CHECKS")]
@@ -38,14 +38,14 @@ pub struct IgnoreArg {
 }
 
 /// Says which checks a run has skipped, if any.
-pub fn show_ignored(ignored: Ignored) {
+pub(crate) fn show_ignored(ignored: Ignored) {
     if !ignored.is_empty() {
         say!("ignored: {ignored}");
     }
 }
 
 #[derive(Args)]
-pub struct GeneratorArg {
+pub(crate) struct GeneratorArg {
     /// Plans that seeds generate: current, or 0.5, 0.4 or 0.3 for those of that release
     /// (default: current, or 0.4 with --format 2).
     #[arg(long = "generator", value_name = "GENERATOR", value_parser = generator)]
@@ -55,12 +55,12 @@ pub struct GeneratorArg {
 }
 
 impl GeneratorArg {
-    pub fn value(&self) -> Generator {
+    pub(crate) fn value(&self) -> Generator {
         self.explicit.or(self.default.get().copied()).unwrap_or(Generator::Current)
     }
 
     /// Adapts the default to the format that the user has requested.
-    pub fn adapt_to(&self, format: Option<Format>) {
+    pub(crate) fn adapt_to(&self, format: Option<Format>) {
         if format == Some(Format::V2) && self.explicit.is_none() {
             self.default.get_or_init(|| Generator::V0_4);
             eprintln!(
@@ -71,7 +71,7 @@ impl GeneratorArg {
 }
 
 #[derive(Args)]
-pub struct PlanArgs {
+pub(crate) struct PlanArgs {
     #[command(flatten)]
     source: Source,
     /// Plan format: 2 or 3 (default: 2, unless the input is in format 3 or the plan needs it).
@@ -82,7 +82,7 @@ pub struct PlanArgs {
     bug: Option<Bug>,
 }
 
-pub fn print_plan(args: &PlanArgs) -> CliResult {
+pub(crate) fn print_plan(args: &PlanArgs) -> CliResult {
     args.source.adapt_to(args.format);
     let (plan, default) = args.source.read(args.bug)?;
     show(&plan.to_text(args.format.unwrap_or(default))?);
@@ -91,12 +91,12 @@ pub fn print_plan(args: &PlanArgs) -> CliResult {
 
 impl Source {
     /// See [`GeneratorArg::adapt_to`].
-    pub fn adapt_to(&self, format: Option<Format>) {
+    pub(crate) fn adapt_to(&self, format: Option<Format>) {
         self.generator.adapt_to(format.filter(|_| self.plan.is_none()));
     }
 
     /// Returns the plan, and the format in which commands write it by default.
-    pub fn read(&self, planted: Option<Bug>) -> Result<(Plan, Format), CliError> {
+    pub(crate) fn read(&self, planted: Option<Bug>) -> Result<(Plan, Format), CliError> {
         let (mut plan, format) = match &self.plan {
             None => {
                 (self.generator.value().plan(self.seed.unwrap_or_default(), planted), Format::V2)
@@ -116,29 +116,29 @@ impl Source {
     }
 
     /// Prints warnings about the plan file.
-    pub fn warn(&self, warnings: &[String]) {
+    pub(crate) fn warn(&self, warnings: &[String]) {
         self.plan.iter().for_each(|file| warn(file, warnings));
     }
 
-    pub fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self) -> Origin {
         let seed = Origin::Seed(self.seed.unwrap_or_default(), self.generator.value());
         self.plan.clone().map_or(seed, Origin::File)
     }
 }
 
-pub fn read_plan(file: &Path) -> Result<Parsed, CliError> {
+pub(crate) fn read_plan(file: &Path) -> Result<Parsed, CliError> {
     parse_plan(file, &read_text(file)?)
 }
 
-pub fn parse_plan(file: &Path, text: &str) -> Result<Parsed, CliError> {
+pub(crate) fn parse_plan(file: &Path, text: &str) -> Result<Parsed, CliError> {
     Parsed::new(text).map_err(|it| file_error(file, &first_messages(&it.to_string())))
 }
 
-pub fn read_text(file: &Path) -> Result<String, CliError> {
+pub(crate) fn read_text(file: &Path) -> Result<String, CliError> {
     text_file::read(file).map_err(|error| file_error(file, &error))
 }
 
-pub fn warn(file: &Path, warnings: &[String]) {
+pub(crate) fn warn(file: &Path, warnings: &[String]) {
     for warning in first_messages(&warnings.join("\n")).lines() {
         eprintln!("warning: {}: {warning}", file.display());
     }

@@ -56,7 +56,7 @@ const THINK_TIME_MS: u64 = 200;
 
 /// How long to measure.
 #[derive(Args)]
-pub struct SpeedArgs {
+pub(crate) struct SpeedArgs {
     /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
     #[arg(long, default_value_t = Engine::Raw)]
     engine: Engine,
@@ -66,7 +66,7 @@ pub struct SpeedArgs {
 }
 
 /// Runs the benchmark plan with successive seeds, and prints the simulation speed.
-pub fn speed(args: &SpeedArgs) -> CliResult {
+pub(crate) fn speed(args: &SpeedArgs) -> CliResult {
     check_build(args.engine, None)?;
     let unknown = || CliError("cannot measure CPU time on this platform".to_owned());
     let mut plan = benchmark_plan();

@@ -17,7 +17,7 @@ use super::source::{read_text, warn};
 use crate::{CliResult, check_build, file_error, show};
 
 #[derive(Args)]
-pub struct StartupArgs {
+pub(crate) struct StartupArgs {
     #[command(flatten)]
     plans: Plans,
     /// Enable this planted bug (requires a build with planted bugs).
@@ -42,7 +42,7 @@ struct Plans {
     seeds: Option<Range<u64>>,
 }
 
-pub fn startup(args: &StartupArgs) -> CliResult {
+pub(crate) fn startup(args: &StartupArgs) -> CliResult {
     check_build(Engine::Raw, args.bug)?;
     Bug::activate(args.bug);
     let Plans { seed, plan, seeds } = &args.plans;

@@ -20,7 +20,7 @@ use super::source::{GeneratorArg, IgnoreArg, show_ignored};
 use crate::{CliResult, check_build, progress, show};
 
 #[derive(Args)]
-pub struct SweepArgs {
+pub(crate) struct SweepArgs {
     /// A seed, or a range such as 1..1000 (the end is exclusive).
     #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..1001")]
     seeds: Range<u64>,
@@ -54,7 +54,7 @@ pub struct SweepArgs {
     failures: usize,
 }
 
-pub fn run_many(args: &SweepArgs) -> CliResult {
+pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
@@ -103,7 +103,11 @@ pub fn run_many(args: &SweepArgs) -> CliResult {
     Ok(tally.failures.is_empty())
 }
 
-pub fn print_hashes(seeds: &Range<u64>, only: Option<Engine>, generator: Generator) -> CliResult {
+pub(crate) fn print_hashes(
+    seeds: &Range<u64>,
+    only: Option<Engine>,
+    generator: Generator,
+) -> CliResult {
     let is_selected = |engine: &Engine| only.is_none_or(|only| only == *engine);
     for engine in Engine::ALL.into_iter().filter(is_selected) {
         check_build(engine, None)?;

@@ -6,7 +6,7 @@ use crate::base::overlaps::Activity;
 
 /// Records the activities that overlap now. This follows each turn of consensus, and the start of
 /// an activity that may finish before the next one.
-pub fn observe(cluster: &mut Cluster, member: usize) {
+pub(crate) fn observe(cluster: &mut Cluster, member: usize) {
     let Some(running) = cluster.hosts[member].as_running() else { return };
     let store = &running.store;
     cluster.out.counters.overlaps.observe(|activity| match activity {

@@ -41,13 +41,13 @@ pub struct JoinRequest {
 }
 
 /// The latest start of each peer that each member has accepted, keyed by (member, peer).
-pub type AcceptedStarts = BTreeMap<(usize, usize), Start>;
+pub(crate) type AcceptedStarts = BTreeMap<(usize, usize), Start>;
 
 /// A peer's reply and introduction, or `None` if the peer was unreachable.
-pub type JoinResponse = Option<Box<(JoinReply, Introduction)>>;
+pub(crate) type JoinResponse = Option<Box<(JoinReply, Introduction)>>;
 
 /// Schedules the first start of every machine.
-pub fn start_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
+pub(crate) fn start_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
     for host in 0..cluster.hosts.len() {
         cluster.schedule_at(first_start(cluster, host), Event::Start { host });
     }
@@ -84,7 +84,7 @@ fn introduce_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
 }
 
 /// Returns the unique ID of the data directory that this start would create.
-pub fn incarnation(cluster: &Cluster, member: usize) -> Incarnation {
+pub(crate) fn incarnation(cluster: &Cluster, member: usize) -> Incarnation {
     Incarnation(
         cluster.keyed_rng("directory").of(member as u64).of(cluster.hosts[member].boots).number(),
     )
@@ -97,7 +97,7 @@ fn save(cluster: &mut Cluster, checker: &mut dyn Checker, member: usize, roster:
 }
 
 /// Continues a startup once the planner is done.
-pub fn begin_admission(
+pub(crate) fn begin_admission(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -128,13 +128,18 @@ pub fn begin_admission(
     Ok(())
 }
 
-pub fn schedule_join_tick(cluster: &mut Cluster, member: usize) {
+pub(crate) fn schedule_join_tick(cluster: &mut Cluster, member: usize) {
     let boot = cluster.hosts[member].boots;
     cluster.schedule_after(JOIN_TICK_INTERVAL.0 * TICK, Event::JoinTick { host: member, boot });
 }
 
 /// Ticks a member that is still starting or waiting for admission.
-pub fn on_join_tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, boot: u64) -> Check {
+pub(crate) fn on_join_tick(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    boot: u64,
+) -> Check {
     if !cluster.is_alive(member, boot) {
         return Ok(());
     }
@@ -225,7 +230,7 @@ fn step_admission(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input
 }
 
 /// Handles a join request at its recipient, and schedules the response.
-pub fn on_join_request(cluster: &mut Cluster, hooks: &mut Hooks, request: JoinRequest) {
+pub(crate) fn on_join_request(cluster: &mut Cluster, hooks: &mut Hooks, request: JoinRequest) {
     let JoinRequest { from, to, .. } = request;
     cluster.out.symptoms.note(from, Symptom::SendsTo(to));
     cluster.out.symptoms.note(to, Symptom::SendsTo(from));
@@ -248,7 +253,7 @@ pub fn on_join_request(cluster: &mut Cluster, hooks: &mut Hooks, request: JoinRe
 }
 
 /// Handles the response to a join request.
-pub fn on_join_response(
+pub(crate) fn on_join_response(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     request: JoinRequest,
@@ -278,7 +283,12 @@ pub fn on_join_response(
 
 /// Returns whether `to` accepts messages from `from`. A real connection starts with a handshake, so
 /// this performs one for each pair of processes.
-pub fn accepts_messages(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize) -> bool {
+pub(crate) fn accepts_messages(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    from: usize,
+    to: usize,
+) -> bool {
     let Some(running) = cluster.hosts[to].running() else { return false };
     let removed = running.store.has_removed(id(from));
     let met = cluster.hosts[to].process.as_ref().map_or(0, |process| process.peer_boots[from]);
@@ -332,7 +342,7 @@ fn send_hello(
 
 /// Performs a handshake with every reachable peer. A real member dials all peers, but two simulated
 /// followers may never exchange a message.
-pub fn handshake_with_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn handshake_with_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
         if cluster.hosts[member].running().is_some() && cluster.network.is_open(member, other) {
             accepts_messages(cluster, hooks, member, other);
@@ -341,7 +351,7 @@ pub fn handshake_with_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usiz
 }
 
 /// Whether `by` has seen a later start of `member` than the one recorded in `copy`.
-pub fn knows_later_start(
+pub(crate) fn knows_later_start(
     cluster: &Cluster,
     by: usize,
     member: usize,
@@ -353,16 +363,16 @@ pub fn knows_later_start(
     known.is_some_and(|known| known.directory == directory && known.number > number)
 }
 
-pub fn introduce(cluster: &Cluster, member: usize) -> Option<Introduction> {
+pub(crate) fn introduce(cluster: &Cluster, member: usize) -> Option<Introduction> {
     Some(cluster.hosts[member].process.as_ref()?.admission.as_ref()?.introduce())
 }
 
-pub fn newcomer(cluster: &Cluster, member: usize) -> Option<&Newcomer> {
+pub(crate) fn newcomer(cluster: &Cluster, member: usize) -> Option<&Newcomer> {
     cluster.hosts[member].process.as_ref()?.admission.as_ref()?.newcomer()
 }
 
 /// Whether a member has joined with its present directory.
-pub fn has_joined(cluster: &Cluster, member: usize) -> bool {
+pub(crate) fn has_joined(cluster: &Cluster, member: usize) -> bool {
     let remembered = startup::read(&cluster.hosts[member].data.identity);
     remembered.is_ok_and(|roster| roster.is_some_and(|roster| roster.has_joined()))
 }

@@ -27,7 +27,7 @@ pub enum Applied {
 
 /// The writes that have not been applied yet, with the labels that the application gave them.
 #[derive(Debug, Default)]
-pub struct ApplicationWrites {
+pub(crate) struct ApplicationWrites {
     /// By call number, until the call is proposed or has a response.
     pub submitted: BTreeMap<u32, u64>,
     proposed: BTreeMap<RequestId, u64>,
@@ -35,14 +35,19 @@ pub struct ApplicationWrites {
 }
 
 impl ApplicationWrites {
-    pub fn on_proposed(&mut self, number: u32, id: RequestId) {
+    pub(crate) fn on_proposed(&mut self, number: u32, id: RequestId) {
         if let Some(label) = self.submitted.remove(&number) {
             self.proposed.insert(id, label);
         }
     }
 
     /// Records an entry, which may have ended the lease `expired`.
-    pub fn on_applied(&mut self, now: Micros, applied: &AppliedEntry, expired: Option<LeaseId>) {
+    pub(crate) fn on_applied(
+        &mut self,
+        now: Micros,
+        applied: &AppliedEntry,
+        expired: Option<LeaseId>,
+    ) {
         let id = requester_of(&applied.entry.command);
         let Some(label) = id.and_then(|id| self.proposed.remove(&id)) else {
             return self.applied.extend(expired.map(|lease| (now, Applied::Expiry(lease))));

@@ -14,7 +14,7 @@ use crate::cluster::record;
 
 /// The records so far.
 #[derive(Debug, Default)]
-pub struct AppliedHistory {
+pub(crate) struct AppliedHistory {
     /// The events of each revision.
     revisions: BTreeMap<i64, history::Revealed>,
     lease_ends: Vec<history::LeaseEnd>,
@@ -26,7 +26,7 @@ pub struct AppliedHistory {
 
 /// What an entry did when it was applied for the first time.
 #[derive(Clone, Copy, Debug)]
-pub struct FirstApplied {
+pub(crate) struct FirstApplied {
     /// Whether the entry removed an expired lease.
     pub lease_expired: bool,
 }
@@ -34,7 +34,7 @@ pub struct FirstApplied {
 impl AppliedHistory {
     /// Records that a store applied entry `index`. `expiring` is the lease that the entry expires,
     /// if any. Returns `None` if another store applied the entry first.
-    pub fn record_apply(
+    pub(crate) fn record_apply(
         &mut self,
         now: Micros,
         index: u64,
@@ -64,29 +64,29 @@ impl AppliedHistory {
     }
 
     /// Whether no store has applied this entry yet.
-    pub const fn is_first(&self, index: u64) -> bool {
+    pub(crate) const fn is_first(&self, index: u64) -> bool {
         index > self.index
     }
 
     /// The newest compact revision of any store.
-    pub const fn compact_revision(&self) -> i64 {
+    pub(crate) const fn compact_revision(&self) -> i64 {
         self.compact_revision
     }
 
     /// Records the compact revision of the store that applied last. Returns whether it advanced.
-    pub fn record_compaction(&mut self, compact_revision: i64) -> bool {
+    pub(crate) fn record_compaction(&mut self, compact_revision: i64) -> bool {
         let new = compact_revision > self.compact_revision;
         self.compact_revision = compact_revision.max(self.compact_revision);
         new
     }
 
     /// Returns the changes of each revision, in order.
-    pub fn revisions(&self) -> impl Iterator<Item = &history::Revealed> {
+    pub(crate) fn revisions(&self) -> impl Iterator<Item = &history::Revealed> {
         self.revisions.values()
     }
 
     /// Adds the first change in which `effects` differ from the same revision on another member.
-    pub fn with_difference(&self, mut violation: Violation, effects: &Effects) -> Violation {
+    pub(crate) fn with_difference(&self, mut violation: Violation, effects: &Effects) -> Violation {
         let actual = Vec::from_iter(effects.events.iter().map(event));
         let first = actual.first().and_then(|event| self.revisions.get(&event.revision().0));
         let expected = first.map_or(&[][..], |revealed| &revealed.events);
@@ -112,13 +112,13 @@ impl AppliedHistory {
     }
 
     /// Whether a revision removed a key.
-    pub fn removes(&self, revision: i64) -> bool {
+    pub(crate) fn removes(&self, revision: i64) -> bool {
         let removal = |event: &history::WatchEvent| event.kind == history::EventKind::Delete;
         self.revisions.get(&revision).is_some_and(|revealed| revealed.events.iter().any(removal))
     }
 
     /// Returns all records.
-    pub fn take_records(&mut self) -> impl Iterator<Item = history::Record> + use<> {
+    pub(crate) fn take_records(&mut self) -> impl Iterator<Item = history::Record> + use<> {
         let ends = std::mem::take(&mut self.lease_ends).into_iter().map(history::Record::LeaseEnd);
         let revealed = std::mem::take(&mut self.revisions).into_values();
         ends.chain(revealed.map(history::Record::Revealed))

@@ -28,7 +28,7 @@ use crate::cluster::raft_model::State;
 use crate::plan::{Actor, Moment};
 
 /// Applies the entries up to the snapshot, installs the snapshot, and applies the rest.
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let Some(boot) = cluster.hosts[member].boot() else { return Ok(()) };
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let delays_install = running.applier.is_suspended() && running.snapshots.install.is_some();
@@ -332,7 +332,7 @@ fn pass_effects(
 
 /// Writes the next batch to the backend. If there is nothing to write, syncs the backend when that
 /// is due.
-pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let settings = &cluster.plan.settings;
     let (batch_interval, sync_interval, write_latency) = (
         settings.backend_batch_interval,
@@ -359,7 +359,7 @@ pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 }
 
 /// Writes the remaining rows at a graceful shutdown.
-pub fn flush(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn flush(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let running = cluster.hosts[member].as_running();
     if running.is_some_and(|it| it.snapshots.is_idle()) {
         while write_batch(cluster, hooks, member) {}

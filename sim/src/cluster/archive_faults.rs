@@ -19,7 +19,7 @@ const INTERVAL: Micros = 400 * MILLI;
 const DISK_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, Default)]
-pub struct ArchiveFaults {
+pub(crate) struct ArchiveFaults {
     due: Micros,
     /// The generations of which anything but their own member has ever changed an object.
     tampered: BTreeSet<String>,
@@ -52,7 +52,7 @@ struct RunningCopy {
 }
 
 impl ArchiveFaults {
-    pub fn on_upload(&mut self, member: usize, name: &str) {
+    pub(crate) fn on_upload(&mut self, member: usize, name: &str) {
         self.corrupted.remove(name);
         let Some(index) = last_index(name) else { return };
         let reached = self.reached.entry(member).or_default();
@@ -62,7 +62,7 @@ impl ArchiveFaults {
         *reached = index.max(*reached);
     }
 
-    pub fn has_tampered_with(&self, generation: &impl ToString) -> bool {
+    pub(crate) fn has_tampered_with(&self, generation: &impl ToString) -> bool {
         self.tampered.contains(&generation.to_string())
     }
 }
@@ -72,7 +72,7 @@ fn is_active(cluster: &Cluster) -> bool {
 }
 
 /// Returns the disk of a member's spool, which is at times nearly full.
-pub fn disk(cluster: &Cluster, member: usize) -> Disk {
+pub(crate) fn disk(cluster: &Cluster, member: usize) -> Disk {
     let rng = cluster.keyed_rng("spool disk").of(member as u64).of(cluster.now / INTERVAL);
     let is_full =
         !cluster.hosts[member].full.is_empty() || is_active(cluster) && rng.below(20) == 0;
@@ -80,7 +80,7 @@ pub fn disk(cluster: &Cluster, member: usize) -> Disk {
 }
 
 /// Runs the copy, and draws the next fault if it is due.
-pub fn inject(cluster: &mut Cluster, member: usize) {
+pub(crate) fn inject(cluster: &mut Cluster, member: usize) {
     if !is_active(cluster) {
         return;
     }

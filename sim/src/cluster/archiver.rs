@@ -27,7 +27,7 @@ use crate::plan::Actor;
 
 /// The bucket, and the requests that are on their way to it or back.
 #[derive(Debug, Default)]
-pub struct Destination {
+pub(crate) struct Destination {
     pub bucket: Bucket,
     pub faults: ArchiveFaults,
     pending: Vec<Pending>,
@@ -48,7 +48,7 @@ struct Pending {
 
 /// A process's archiver.
 #[derive(Debug)]
-pub struct Archiving {
+pub(crate) struct Archiving {
     pub archiver: Coordinator,
     values: Values,
     /// Whether a backend batch waits for it.
@@ -59,7 +59,7 @@ pub struct Archiving {
 
 /// What checkers observe of a member's archiver.
 #[derive(Clone, Copy, Debug)]
-pub enum ArchiveEvent<'a> {
+pub(crate) enum ArchiveEvent<'a> {
     Created,
     Applied(&'a Entry),
     Logged(Event),
@@ -82,11 +82,11 @@ pub enum ArchiveEvent<'a> {
 
 /// Whether members archive. The constant lets the playground's build omit the code.
 #[inline]
-pub fn is_enabled(cluster: &Cluster) -> bool {
+pub(crate) fn is_enabled(cluster: &Cluster) -> bool {
     cfg!(not(target_family = "wasm")) && cluster.plan.settings.continuous_backup
 }
 
-pub fn config(cluster: &Cluster, member: usize) -> Config {
+pub(crate) fn config(cluster: &Cluster, member: usize) -> Config {
     let rng = cluster.keyed_rng("archiver");
     let pick = |name, all: [u64; 3]| all[rng.named(name).below(3) as usize];
     let identity = Identity { cluster: CLUSTER, member: id(member) };
@@ -109,22 +109,22 @@ pub fn config(cluster: &Cluster, member: usize) -> Config {
 
 /// Whether the members' wall clocks jump. Otherwise the destination's does, because retention
 /// needs one of them to be right.
-pub fn member_clocks_jump(cluster: &Cluster) -> bool {
+pub(crate) fn member_clocks_jump(cluster: &Cluster) -> bool {
     cluster.keyed_rng("wall clocks").below(2) == 0
 }
 
-pub fn now(cluster: &Cluster, member: usize) -> Now {
+pub(crate) fn now(cluster: &Cluster, member: usize) -> Now {
     let jumps = member_clocks_jump(cluster).then(|| cluster.keyed_rng("jumps").of(member as u64));
     Now { monotonic: Duration::from_micros(cluster.now), unix_ms: wall_clock(cluster.now, jumps) }
 }
 
 /// Returns what the destination's clock showed at the time `at`.
-pub fn destination_clock(cluster: &Cluster, at: Micros) -> u64 {
+pub(crate) fn destination_clock(cluster: &Cluster, at: Micros) -> u64 {
     wall_clock(at, (!member_clocks_jump(cluster)).then(|| cluster.keyed_rng("jumps")))
 }
 
 /// Creates the archiver of a process that has not applied an entry yet.
-pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !is_enabled(cluster) {
         return;
     }
@@ -145,7 +145,7 @@ pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     observe(cluster, hooks, member, ArchiveEvent::Created);
 }
 
-pub fn on_applied(
+pub(crate) fn on_applied(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -164,7 +164,7 @@ pub fn on_applied(
 
 /// Whether the backend may write the batch that ends at `index`. Some batches become urgent at
 /// random, as they do in the server when the next one is full.
-pub fn may_write(
+pub(crate) fn may_write(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -189,7 +189,7 @@ pub fn may_write(
 }
 
 /// Flushes the archiver, and then the backend. The process exits without waiting for slow requests.
-pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let now = now(cluster, member);
     let Some(archiving) = archiving(cluster, member) else { return };
     archiving.archiver.shut_down(now);
@@ -198,7 +198,7 @@ pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     observe(cluster, hooks, member, ArchiveEvent::Stopped);
 }
 
-pub fn poll(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn poll(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     while is_enabled(cluster) {
         take_effects(cluster, hooks);
         archive_faults::inject(cluster, member);

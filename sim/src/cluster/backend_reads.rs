@@ -32,7 +32,7 @@ const LAST_ERROR: Micros = SECOND;
 const MAX_CORRUPTED_LOADS: u32 = 100;
 
 /// Reads the requested values, if there are any. After an error, call [`exit`].
-pub fn load(
+pub(crate) fn load(
     cluster: &mut Cluster,
     member: usize,
     purpose: impl fmt::Display,
@@ -56,7 +56,12 @@ pub fn load(
 }
 
 /// Adds a load to the trace, unless it is empty.
-pub fn trace(cluster: &mut Cluster, member: usize, purpose: impl fmt::Display, all: &[Revision]) {
+pub(crate) fn trace(
+    cluster: &mut Cluster,
+    member: usize,
+    purpose: impl fmt::Display,
+    all: &[Revision],
+) {
     let (Some(store), Some(first)) = (cluster.hosts[member].store(), all.first()) else { return };
     let line = format_args!("{} loads {} for {purpose}", Name(member), Records(store, all));
     cluster.out.trace.numbers(cluster.now, &[member as u64, first.main.cast_unsigned()], line);
@@ -64,7 +69,7 @@ pub fn trace(cluster: &mut Cluster, member: usize, purpose: impl fmt::Display, a
 }
 
 /// Like [`load`], for the values that an actor holds.
-pub fn load_in(
+pub(crate) fn load_in(
     cluster: &mut Cluster,
     member: usize,
     purpose: impl fmt::Display,
@@ -121,13 +126,13 @@ fn draw_error(
 }
 
 /// Runs a step that uses loaded values. After an error, call [`exit`].
-pub fn step<T>(step: impl FnOnce() -> T) -> Result<T, ReadError> {
+pub(crate) fn step<T>(step: impl FnOnce() -> T) -> Result<T, ReadError> {
     catch_unwind(AssertUnwindSafe(step))
         .map_err(|panic| *panic.downcast().unwrap_or_else(|other| resume_unwind(other)))
 }
 
 /// Stops the process, and schedules its restart.
-pub fn exit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, error: ReadError) {
+pub(crate) fn exit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, error: ReadError) {
     cluster.log(format_args!("{} exits: {error}", Name(member)));
     cluster.out.count(Counter::ReadErrorExits);
     process::crash(cluster, hooks, member, false);
@@ -135,7 +140,7 @@ pub fn exit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, error: Read
 }
 
 /// Stops the process until the fault ends, if its disk is failing. Returns whether it did.
-pub fn exit_if_disk_fails(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
+pub(crate) fn exit_if_disk_fails(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
     let fails = !cluster.hosts[member].failing.is_empty();
     if fails {
         cluster.out.symptoms.note(member, Symptom::IoError);

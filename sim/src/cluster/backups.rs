@@ -18,7 +18,7 @@ const STEP_BYTES: usize = 300;
 
 /// A backup in progress.
 #[derive(Debug)]
-pub struct ActiveBackup {
+pub(crate) struct ActiveBackup {
     backup: Backup,
     values: Values,
     file: Vec<u8>,
@@ -27,7 +27,7 @@ pub struct ActiveBackup {
 
 /// The state that restoring a backup must reproduce.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Content {
+pub(crate) struct Content {
     pub hash: KvHash,
     pub keys: usize,
     pub leases: Vec<(LeaseId, Seconds)>,
@@ -35,7 +35,7 @@ pub struct Content {
 }
 
 impl Content {
-    pub fn of(store: &Store) -> Option<Self> {
+    pub(crate) fn of(store: &Store) -> Option<Self> {
         let Ok(HashStep::Done(hash)) = store.hash_kv(0, None, usize::MAX) else { return None };
         let leases = store.leases().map(|(id, span)| (id, span.ttl)).collect();
         Some(Self { hash, keys: store.keys(), leases, alarms: store.alarms(0).len() })
@@ -43,7 +43,7 @@ impl Content {
 }
 
 /// Takes the next step of a member's backup, or begins one.
-pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !cluster.plan.settings.backups {
         return;
     }

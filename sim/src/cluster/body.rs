@@ -12,21 +12,21 @@ use crate::plan::{Limit, Settings};
 const TINY_PIECE_BYTES: usize = 400;
 
 #[derive(Debug)]
-pub struct Body {
+pub(crate) struct Body {
     unsent: LazyMessage,
     sent: Vec<u8>,
     piece_bytes: usize,
 }
 
 impl Body {
-    pub fn new(unsent: LazyMessage, settings: &Settings) -> Self {
+    pub(crate) fn new(unsent: LazyMessage, settings: &Settings) -> Self {
         let is_tiny = settings.inline_value_bytes == Limit::Random;
         let piece_bytes = if is_tiny { TINY_PIECE_BYTES } else { PIECE_BYTES };
         Self { sent: Vec::with_capacity(unsent.len()), unsent, piece_bytes }
     }
 
     /// Sends pieces until one needs a load. Returns the whole message after the last.
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         store: &Store,
         values: &mut Values,
@@ -40,6 +40,6 @@ impl Body {
 }
 
 /// Whether bodies wait for the loader. In other plans, they read the backend in no time.
-pub fn waits_for_loads(settings: &Settings) -> bool {
+pub(crate) fn waits_for_loads(settings: &Settings) -> bool {
     settings.value_cache && settings.load_threads > 0
 }

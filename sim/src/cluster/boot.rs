@@ -55,7 +55,7 @@ use crate::plan::{Actor, Moment};
 const TOKEN_TTL: Ticks = Ticks::from_millis(1500);
 
 /// Starts a machine's process, unless it is already running or the machine is retired.
-pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let members = cluster.hosts.len();
     let host = &mut cluster.hosts[member];
     if host.process.is_some() || host.retired {
@@ -88,7 +88,7 @@ pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
 }
 
 /// Starts the actors of a member that was admitted.
-pub fn open_store(
+pub(crate) fn open_store(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -293,6 +293,9 @@ fn raft_limits(settings: &Settings) -> raft::Limits {
     limits
 }
 
-pub fn startup_violation<T>(member: usize, error: &dyn std::fmt::Display) -> Result<T, Violation> {
+pub(crate) fn startup_violation<T>(
+    member: usize,
+    error: &dyn std::fmt::Display,
+) -> Result<T, Violation> {
     Violation::of(Invariant::MemberMustStart, format!("{} fails to start: {error}", Name(member)))
 }

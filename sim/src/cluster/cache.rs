@@ -13,7 +13,7 @@ const MAX_LISTED: usize = 8;
 
 /// The effect of an eviction step or an admission.
 #[derive(Debug, Default)]
-pub struct CacheChange {
+pub(crate) struct CacheChange {
     pub bytes_before: u64,
     /// Whether an admission reported a full cache.
     pub was_full: bool,
@@ -22,7 +22,7 @@ pub struct CacheChange {
 }
 
 /// Displays records as `k01 (revision 5), k02 (revision 7) and 3 more`.
-pub struct Records<'a>(pub &'a Store, pub &'a [Revision]);
+pub(crate) struct Records<'a>(pub &'a Store, pub &'a [Revision]);
 
 impl fmt::Display for Records<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -39,7 +39,12 @@ impl fmt::Display for Records<'_> {
 }
 
 /// Runs one eviction step. Returns the part of `budget` that it used.
-pub fn evict(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, budget: usize) -> usize {
+pub(crate) fn evict(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    budget: usize,
+) -> usize {
     let mut used = 0;
     change(cluster, hooks, member, |store| {
         used = store.archive(budget);
@@ -49,7 +54,12 @@ pub fn evict(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, budget: us
 }
 
 /// Offers loaded values to the cache. Returns whether it was full.
-pub fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, values: &Values) -> bool {
+pub(crate) fn admit(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    values: &Values,
+) -> bool {
     change(cluster, hooks, member, |store| store.cache(values))
 }
 

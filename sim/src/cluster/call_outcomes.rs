@@ -20,7 +20,7 @@ use crate::cluster::record;
 
 /// The request IDs of calls, and the results of applying them.
 #[derive(Debug, Default)]
-pub struct CallOutcomes {
+pub(crate) struct CallOutcomes {
     request_ids: BTreeMap<u32, RequestId>,
     replies: BTreeMap<RequestId, Reply>,
     /// All requests that come from clients.
@@ -29,19 +29,19 @@ pub struct CallOutcomes {
 
 impl CallOutcomes {
     /// Records the request ID that was assigned to a call.
-    pub fn record_request(&mut self, number: u32, id: RequestId) {
+    pub(crate) fn record_request(&mut self, number: u32, id: RequestId) {
         self.request_ids.insert(number, id);
         self.client_requests.insert(id);
     }
 
     /// Whether a request comes from a client.
-    pub fn is_from_client(&self, id: RequestId) -> bool {
+    pub(crate) fn is_from_client(&self, id: RequestId) -> bool {
         self.client_requests.contains(&id)
     }
 
     /// Records a store's responses. Only the first for each request is kept, because all members
     /// compute the same.
-    pub fn record_responses(&mut self, responses: &[(RequestId, RequestOutcome)]) {
+    pub(crate) fn record_responses(&mut self, responses: &[(RequestId, RequestOutcome)]) {
         for (id, result) in responses {
             if !self.replies.contains_key(id) {
                 self.replies.extend(reply(result).map(|reply| (*id, reply)));
@@ -51,7 +51,7 @@ impl CallOutcomes {
 
     /// Returns the operations with each unknown write outcome resolved, as if it had arrived at
     /// `end`.
-    pub fn resolve_unknown(&self, record: &[Operation], end: Micros) -> Vec<Operation> {
+    pub(crate) fn resolve_unknown(&self, record: &[Operation], end: Micros) -> Vec<Operation> {
         let mut record = record.to_vec();
         for operation in &mut record {
             let unknown = matches!(operation.outcome, Outcome::Unknown { .. });
@@ -83,7 +83,7 @@ impl CallOutcomes {
 
 /// Returns the part of a response that all members compute. Only the member that received the
 /// request reads its ranges and previous values.
-pub fn without_reads(mut response: Response) -> Response {
+pub(crate) fn without_reads(mut response: Response) -> Response {
     if let Response::Put(put) = &mut response {
         put.prev_kv = None;
     } else if let Response::DeleteRange(delete) = &mut response {

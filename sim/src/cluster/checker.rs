@@ -32,10 +32,10 @@ use crate::base::violation::Violation;
 use crate::cluster::raft_model::{State, Turn};
 
 /// The result of a check.
-pub type Check = Result<(), Violation>;
+pub(crate) type Check = Result<(), Violation>;
 
 /// An entry that was just applied, and what it did.
-pub struct AppliedEntry<'a> {
+pub(crate) struct AppliedEntry<'a> {
     pub entry: &'a Entry,
     pub command: &'a Command,
     /// They lack the key-values that `step` omits, or that no client of the member needs.
@@ -46,7 +46,7 @@ pub struct AppliedEntry<'a> {
 
 /// A call of one of the plan's clients.
 #[derive(Clone, Copy)]
-pub struct ClientCall<'a> {
+pub(crate) struct ClientCall<'a> {
     pub number: u32,
     /// What the client sent, unless it has stopped waiting.
     pub pending: Option<(&'a Request, &'a Credentials)>,
@@ -54,7 +54,7 @@ pub struct ClientCall<'a> {
 
 /// An event on the network between a member and one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LinkEvent {
+pub(crate) enum LinkEvent {
     /// The member dials the peer URL with this index.
     Dialing { url: usize },
     /// That dial has succeeded.
@@ -75,7 +75,7 @@ macro_rules! observations {
     ($($(#[$doc:meta])* fn $name:ident($($arg:ident: $type:ty),*);)*) => {
         /// Observes a run and reports violations. Each method does nothing by default.
         #[allow(unused_variables, reason = "the default methods ignore their arguments")]
-        pub trait Checker {
+        pub(crate) trait Checker {
             $($(#[$doc])*
             #[inline]
             fn $name(&mut self, cluster: &Cluster, $($arg: $type),*) -> Check {

@@ -22,10 +22,10 @@ const FIRST_OP_NUMBER: u32 = 4_000_000_000;
 /// The client ID of the first member's compactor. It exceeds those of all clients.
 const FIRST_CLIENT_ID: u64 = 1000;
 /// The number of revisions to retain in revision mode.
-pub const RETAINED_REVISIONS: i64 = 20;
+pub(crate) const RETAINED_REVISIONS: i64 = 20;
 
 /// Creates the compactor of a new process, if the plan sets a retention.
-pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
+pub(crate) fn new(cluster: &Cluster) -> Option<AutoCompaction> {
     let ticks = Ticks(cluster.plan.settings.auto_compaction_retention / TICK);
     let retention = if is_revision_mode(cluster) {
         Retention::Revisions(RETAINED_REVISIONS, ticks)
@@ -36,12 +36,17 @@ pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
 }
 
 /// Whether compaction runs in revision mode rather than periodic mode.
-pub fn is_revision_mode(cluster: &Cluster) -> bool {
+pub(crate) fn is_revision_mode(cluster: &Cluster) -> bool {
     cluster.plan.settings.revision_retention && cluster.keyed_rng("retention").below(3) == 0
 }
 
 /// Passes an input to a member's compactor, and executes the resulting step.
-pub fn step(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input: CompactionInput) {
+pub(crate) fn step(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    input: CompactionInput,
+) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(compactor) = &mut running.compactor else { return };
     let next = compactor.step(input);
@@ -73,7 +78,7 @@ fn compact(cluster: &mut Cluster, member: usize, revision: i64) {
 }
 
 /// Handles the result of an automatic compaction.
-pub fn on_response(
+pub(crate) fn on_response(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,

@@ -31,10 +31,10 @@ use crate::env::network::{MessageId, Outgoing, encoded};
 use crate::plan::{Actor, Moment};
 
 /// The sender, term and send time of a message from a leader.
-pub type Arrival = (usize, Term, Micros);
+pub(crate) type Arrival = (usize, Term, Micros);
 
 /// Delivers a peer message to its recipient's inbox.
-pub fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
+pub(crate) fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
     let Some((envelope, over, sent)) = cluster.network.arrive(message) else { return };
     if over.is_none_or(|end| links::on_receive(cluster, hooks, end)) {
         receive(cluster, hooks, envelope, sent);
@@ -42,7 +42,7 @@ pub fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
 }
 
 /// Queues a message that has arrived at its recipient's machine.
-pub fn receive(cluster: &mut Cluster, hooks: &mut Hooks, envelope: Envelope, sent: Micros) {
+pub(crate) fn receive(cluster: &mut Cluster, hooks: &mut Hooks, envelope: Envelope, sent: Micros) {
     let member = index_of(envelope.to);
     cluster.report(hooks.checker.on_deliver(cluster, member, &envelope));
     if !admission::accepts_messages(cluster, hooks, index_of(envelope.from), member) {
@@ -61,7 +61,7 @@ pub fn receive(cluster: &mut Cluster, hooks: &mut Hooks, envelope: Envelope, sen
 }
 
 /// Handles a tick of a member's local clock.
-pub fn tick(
+pub(crate) fn tick(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -78,7 +78,7 @@ pub fn tick(
 }
 
 /// Schedules the next tick of the member's own clock.
-pub fn set_tick_timer(cluster: &mut Cluster, member: usize) {
+pub(crate) fn set_tick_timer(cluster: &mut Cluster, member: usize) {
     let host = &mut cluster.hosts[member];
     host.timer += 1;
     let (timer, clock, local) = (host.timer, host.clock, host.clock.local(cluster.now));
@@ -90,14 +90,14 @@ pub fn set_tick_timer(cluster: &mut Cluster, member: usize) {
 }
 
 /// Lets the election timer expire at the start of the actor's next turn.
-pub fn force_timeout(cluster: &mut Cluster, member: usize) {
+pub(crate) fn force_timeout(cluster: &mut Cluster, member: usize) {
     if let Some(running) = cluster.hosts[member].running() {
         running.is_timeout_forced = true;
         cluster.wake(member, Actor::Consensus);
     }
 }
 
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     if let Some(running) = cluster.hosts[member].running()
         && std::mem::take(&mut running.is_timeout_forced)
         && running.consensus.campaign()
@@ -250,7 +250,7 @@ fn record_writes(
     Ok(())
 }
 
-pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
+pub(crate) fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
     cluster.out.symptoms.note(member, Symptom::SendsTo(index_of(envelope.to)));
     if cluster.plan.settings.peer_streams {
         return streams::send(cluster, member, envelope, size);
@@ -392,7 +392,7 @@ fn moment_of(message: &Message) -> Option<Moment> {
 }
 
 /// Returns the arrival record for an append or heartbeat, and `None` for other messages.
-pub fn arrival(envelope: &Envelope, sent: Micros) -> Option<Arrival> {
+pub(crate) fn arrival(envelope: &Envelope, sent: Micros) -> Option<Arrival> {
     let leads = matches!(envelope.message, Message::AppendEntries(_) | Message::Heartbeat { .. });
     leads.then(|| (index_of(envelope.from), envelope.term, sent))
 }

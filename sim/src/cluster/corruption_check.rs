@@ -38,7 +38,7 @@ impl SentHashRequest {
 }
 
 /// Advances a member's corruption check by `ticks`.
-pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
+pub(crate) fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     if cluster.plan.settings.corrupt_check_interval == 0 {
         return;
     }
@@ -79,7 +79,7 @@ fn request_hash(cluster: &mut Cluster, from: usize, request: HashQuery) {
 }
 
 /// Computes the hash at the recipient, and schedules the response.
-pub fn on_hash_request(cluster: &mut Cluster, sent: SentHashRequest) {
+pub(crate) fn on_hash_request(cluster: &mut Cluster, sent: SentHashRequest) {
     let (from, to, revision) = (sent.from, sent.to(), sent.request.revision);
     let store =
         cluster.hosts[to].store().filter(|_| from == to || cluster.network.is_open(from, to));
@@ -93,7 +93,7 @@ pub fn on_hash_request(cluster: &mut Cluster, sent: SentHashRequest) {
 }
 
 /// Passes a hash response to the requester, unless it has restarted.
-pub fn on_hash_response(cluster: &mut Cluster, sent: SentHashRequest, hash: Option<KvHash>) {
+pub(crate) fn on_hash_response(cluster: &mut Cluster, sent: SentHashRequest, hash: Option<KvHash>) {
     let (SentHashRequest { from, boot, request }, to) = (sent, sent.to());
     if cluster.is_alive(from, boot) {
         let hash = hash.filter(|_| from == to || cluster.network.is_open(from, to));
@@ -110,7 +110,7 @@ fn extra_delay(cluster: &Cluster, sent: SentHashRequest, kind: &str) -> Micros {
 }
 
 /// Creates the corruption check of a new process, or `None` if the plan disables it.
-pub fn comparison(interval: Micros, members: usize) -> Option<HashCheck> {
+pub(crate) fn comparison(interval: Micros, members: usize) -> Option<HashCheck> {
     let interval = Some(Ticks(interval / TICK)).filter(|ticks| *ticks > Ticks(0));
     let when = HashCheckSchedule { regular: interval, compactions: interval };
     let new = || HashCheck::new((0..members).map(id).collect(), when);

@@ -17,7 +17,7 @@ use crate::base::time::{Micros, Span, TICK};
 
 /// A process's disk space state, and its peers' pending reports.
 #[derive(Debug, Default)]
-pub struct Disks {
+pub(crate) struct Disks {
     pub state: SpaceState,
     pub needs_snapshot: bool,
     pub is_hung: bool,
@@ -31,7 +31,7 @@ pub struct Disks {
 
 /// What was really true of a member when it sent a report.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     pub sent: Micros,
     /// Its [spare bytes](disk_space::spare), or `None` if its release predates reports.
     pub spare: Option<u64>,
@@ -51,22 +51,22 @@ struct InFlight {
 
 impl Disks {
     /// Keeps a report that has arrived on a stream for the next tick.
-    pub fn receive(&mut self, sender: NodeId, report: DiskReport, facts: Facts) {
+    pub(crate) fn receive(&mut self, sender: NodeId, report: DiskReport, facts: Facts) {
         self.incoming.push(InFlight { arrival: 0, sender, report: Some(report), facts });
     }
 
     /// Whether clients that require a leader must use another member.
-    pub fn hides_leader(&self) -> bool {
+    pub(crate) fn hides_leader(&self) -> bool {
         self.is_paused() || self.is_hung
     }
 
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.state == SpaceState::Paused
     }
 }
 
 /// Runs before each turn of consensus that has a tick.
-pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Ticks) {
+pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Ticks) {
     if !cluster.plan.settings.disk_reports {
         return;
     }
@@ -117,14 +117,14 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
 }
 
 /// Returns a peer's last report to a member, unless it is older than two election timeouts.
-pub fn recent(cluster: &Cluster, member: usize, peer: NodeId) -> Option<Facts> {
+pub(crate) fn recent(cluster: &Cluster, member: usize, peer: NodeId) -> Option<Facts> {
     let (facts, at) = cluster.hosts[member].as_running()?.disks.delivered.get(&peer)?;
     let age = cluster.time_of(member).usable_since(*at);
     (age <= 2 * cluster.plan.settings.election_timeout).then_some(*facts)
 }
 
 /// Like [`recent`], but only if the report cannot have expired, however the member counts pauses.
-pub fn current(cluster: &Cluster, member: usize, peer: NodeId) -> Option<Facts> {
+pub(crate) fn current(cluster: &Cluster, member: usize, peer: NodeId) -> Option<Facts> {
     let (facts, at) = cluster.hosts[member].as_running()?.disks.delivered.get(&peer)?;
     let age = cluster.time_of(member).clock_since(*at);
     (age < cluster.plan.settings.election_timeout).then_some(*facts)

@@ -23,13 +23,13 @@ const PERIOD: Micros = 500 * MILLI;
 /// In how many of a million periods a disk is nearly full.
 const NEARLY_FULL_PPM: u32 = 400_000;
 /// The spare bytes from which a member must no longer consider its disk full.
-pub const AMPLE: u64 = 8 * MIB;
+pub(crate) const AMPLE: u64 = 8 * MIB;
 /// The bytes charged for a key-value in addition to its key and value.
-pub const KV_OVERHEAD: u64 = 256;
+pub(crate) const KV_OVERHEAD: u64 = 256;
 
 /// A file system of a member.
 #[derive(Debug)]
-pub struct FileSystem {
+pub(crate) struct FileSystem {
     /// What the member measures.
     pub measured: DiskSpace,
     /// The free bytes beyond the reserve. Only the checker sees this.
@@ -44,13 +44,13 @@ impl FileSystem {
 }
 
 /// The quota, while it applies.
-pub fn quota(cluster: &Cluster) -> Option<u64> {
+pub(crate) fn quota(cluster: &Cluster) -> Option<u64> {
     Some(cluster.plan.settings.quota_bytes)
         .filter(|_| cluster.plan.settings.has_alarms() && cluster.timeline.phase == Phase::Safety)
 }
 
 /// The data disk and the WAL disk of a member, at this moment.
-pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
+pub(crate) fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
     if quota(cluster).is_none() && cluster.hosts[member].low_space.is_empty() {
         return [FileSystem::UNLIMITED; 2];
     }
@@ -80,7 +80,7 @@ pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
 }
 
 /// The bytes that a member can write to its fuller disk without using the reserve.
-pub fn spare(cluster: &Cluster, member: usize) -> u64 {
+pub(crate) fn spare(cluster: &Cluster, member: usize) -> u64 {
     let [data, wal] = file_systems(cluster, member);
     let used = cluster.hosts[member].store().map_or(0, |store| store.size_in_use());
     // A merge rewrites all records. What a running one has written is no longer free anyway.
@@ -88,7 +88,7 @@ pub fn spare(cluster: &Cluster, member: usize) -> u64 {
 }
 
 /// The capacity for client writes, as the member computes it.
-pub fn capacity(cluster: &Cluster, member: usize) -> WriteCapacity {
+pub(crate) fn capacity(cluster: &Cluster, member: usize) -> WriteCapacity {
     let Some(store) = cluster.hosts[member].store() else { return WriteCapacity::ENDLESS };
     let ([data, wal], quota) = (file_systems(cluster, member), quota(cluster));
     let with_disks =
@@ -99,6 +99,6 @@ pub fn capacity(cluster: &Cluster, member: usize) -> WriteCapacity {
 }
 
 /// How a member's disk space affects it.
-pub fn state(cluster: &Cluster, member: usize) -> SpaceState {
+pub(crate) fn state(cluster: &Cluster, member: usize) -> SpaceState {
     cluster.hosts[member].as_running().map_or(SpaceState::Required, |it| it.disks.state)
 }

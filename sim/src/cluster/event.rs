@@ -12,7 +12,6 @@ use crate::plan::{Actor, Stream};
 
 /// A scheduled simulation event.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Event {
     /// A machine starts its process.
     Start {
@@ -200,7 +199,6 @@ pub enum ReadEvent {
 
 /// Where an event happens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Location {
     /// In an actor of a member.
     Actor(usize, Actor),

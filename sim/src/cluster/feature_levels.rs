@@ -26,7 +26,7 @@ const ROLLBACK_PPM: u32 = 300_000;
 
 /// The state of a machine's latest process.
 #[derive(Clone, Debug, Default)]
-pub struct ProcessLevels {
+pub(crate) struct ProcessLevels {
     is_base_level: bool,
     needs_upgrade: bool,
     reported: ReportedLevels,
@@ -35,7 +35,7 @@ pub struct ProcessLevels {
 }
 
 /// Chooses the level of a process that starts.
-pub fn start(cluster: &mut Cluster, member: usize) {
+pub(crate) fn start(cluster: &mut Cluster, member: usize) {
     let (settings, boot) = (&cluster.plan.settings, cluster.hosts[member].boots);
     if !settings.feature_levels {
         return;
@@ -58,7 +58,7 @@ pub fn start(cluster: &mut Cluster, member: usize) {
 }
 
 /// The highest level that a member's latest process supports.
-pub fn supported(cluster: &Cluster, member: usize) -> FeatureLevel {
+pub(crate) fn supported(cluster: &Cluster, member: usize) -> FeatureLevel {
     let is_old = cluster.runs_old_release(member) || cluster.levels[member].is_base_level;
     if is_old || !cluster.plan.settings.feature_levels {
         FeatureLevel::BASE
@@ -68,13 +68,13 @@ pub fn supported(cluster: &Cluster, member: usize) -> FeatureLevel {
 }
 
 /// The levels that a member has learned, unless its release predates them.
-pub fn reported(cluster: &Cluster, member: usize) -> Option<ReportedLevels> {
+pub(crate) fn reported(cluster: &Cluster, member: usize) -> Option<ReportedLevels> {
     (supported(cluster, member) > FeatureLevel::BASE)
         .then(|| cluster.levels[member].reported.clone())
 }
 
 /// A member receives the level of a peer in a handshake.
-pub fn handshake(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usize) {
+pub(crate) fn handshake(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usize) {
     let Some(store) = cluster.hosts[member].store() else { return };
     let level = supported(cluster, peer);
     if level < store.feature_level() {
@@ -86,7 +86,7 @@ pub fn handshake(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: 
 }
 
 /// Runs after each turn of consensus, and so before the entries of that turn are applied.
-pub fn after_turn(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn after_turn(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !cluster.plan.settings.feature_levels {
         return;
     }
@@ -107,7 +107,7 @@ pub fn after_turn(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 }
 
 /// Restarts a member with the latest release, if it runs at the base level.
-pub fn upgrade(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn upgrade(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if cluster.levels[member].is_base_level && cluster.hosts[member].process.is_some() {
         cluster.log(format_args!(
             "{} is upgraded to feature level {}",

@@ -13,10 +13,10 @@ use super::router::CallOrigin;
 use crate::plan::Moment;
 
 /// The result of a call at a member.
-pub type CallResult = Result<Response, Failure>;
+pub(crate) type CallResult = Result<Response, Failure>;
 
 /// Everything outside the cluster that reacts to a turn.
-pub struct Hooks<'a> {
+pub(crate) struct Hooks<'a> {
     pub callers: &'a mut dyn Callers,
     pub checker: &'a mut dyn Checker,
     /// Absent while a fault is being injected: one fault does not trigger another.
@@ -25,12 +25,12 @@ pub struct Hooks<'a> {
 
 impl<'a> Hooks<'a> {
     /// Hooks that trigger no faults.
-    pub fn new(callers: &'a mut dyn Callers, checker: &'a mut dyn Checker) -> Self {
+    pub(crate) fn new(callers: &'a mut dyn Callers, checker: &'a mut dyn Checker) -> Self {
         Self { callers, checker, injector: None }
     }
 
     /// Triggers the faults that wait for this moment. Any process may be dead afterwards.
-    pub fn moment(&mut self, cluster: &mut Cluster, member: usize, moment: Moment) {
+    pub(crate) fn moment(&mut self, cluster: &mut Cluster, member: usize, moment: Moment) {
         if let Some(injector) = self.injector.take() {
             injector.on_moment(cluster, self, member, moment);
             self.injector = Some(injector);
@@ -39,13 +39,13 @@ impl<'a> Hooks<'a> {
 }
 
 /// Injects faults in the middle of a turn.
-pub trait Injector {
+pub(crate) trait Injector {
     /// A member has reached a point that a fault can wait for.
     fn on_moment(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, member: usize, what: Moment);
 }
 
 /// The client side of all calls and streams.
-pub trait Callers {
+pub(crate) trait Callers {
     /// Looks up a call of one of the plan's clients.
     fn client_call(&self, client: usize, number: u32) -> ClientCall<'_>;
 

@@ -43,7 +43,7 @@ use crate::plan::Actor;
 
 /// The keep-alive streams of a member, by number.
 #[derive(Debug, Default)]
-pub struct KeepAliveStreams {
+pub(crate) struct KeepAliveStreams {
     pub open: BTreeMap<u64, KeepAlives>,
     /// The requests of each stream that the member has not read yet.
     pub unread: BTreeMap<u64, VecDeque<LeaseId>>,
@@ -53,7 +53,7 @@ pub struct KeepAliveStreams {
 
 /// A machine.
 #[derive(Debug, Default)]
-pub struct Host {
+pub(crate) struct Host {
     pub data: DataDirectory,
     pub clock: SkewClock,
     /// The number of times that its process has started.
@@ -104,7 +104,7 @@ pub struct Host {
 
 /// A process.
 #[derive(Debug)]
-pub struct Process {
+pub(crate) struct Process {
     pub boot: u64,
     /// The planned WAL file operations. The first is in progress.
     pub ops: VecDeque<FileOp>,
@@ -125,7 +125,7 @@ pub struct Process {
 
 /// The progress of startup.
 #[derive(Debug)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The planner prepares the data directory.
     Starting(Box<Startup>),
     /// The member requests admission from its peers, or listens as the sole voter.
@@ -136,7 +136,7 @@ pub enum Stage {
 
 /// The volatile state of the actors, by actor.
 #[derive(Debug)]
-pub struct Running {
+pub(crate) struct Running {
     pub consensus: Consensus,
     /// The Raft state after the last turn of consensus.
     pub view: View,
@@ -214,71 +214,71 @@ pub struct Running {
 
 impl Host {
     /// Whether a fault affects its disks, or stalls its WAL.
-    pub fn has_bad_disk(&self) -> bool {
+    pub(crate) fn has_bad_disk(&self) -> bool {
         let faults = self.slow.len() + self.failing.len() + self.full.len() + self.low_space.len();
         faults > 0 || self.is_stalled(Actor::Wal)
     }
 
     /// Creates the machine of an initial member, or a spare one.
-    pub fn new(is_spare: bool) -> Self {
+    pub(crate) fn new(is_spare: bool) -> Self {
         Self { retired: is_spare, is_spare, ..Self::default() }
     }
 
     /// Whether it has lost data and not recovered it yet.
-    pub fn has_lost_data(&self) -> bool {
+    pub(crate) fn has_lost_data(&self) -> bool {
         self.corrupted || self.data_lost || self.backend_lost
     }
 
-    pub fn boot(&self) -> Option<u64> {
+    pub(crate) fn boot(&self) -> Option<u64> {
         self.process.as_ref().map(|process| process.boot)
     }
 
-    pub fn running(&mut self) -> Option<&mut Running> {
+    pub(crate) fn running(&mut self) -> Option<&mut Running> {
         self.process.as_mut()?.running()
     }
 
     /// Like [`Self::running`], but returns a shared reference.
-    pub fn as_running(&self) -> Option<&Running> {
+    pub(crate) fn as_running(&self) -> Option<&Running> {
         match &self.process.as_ref()?.stage {
             Stage::Running(running) => Some(running),
             Stage::Starting(_) | Stage::Waiting(_) => None,
         }
     }
 
-    pub fn peer_links(&self) -> Option<&BTreeMap<usize, PeerLink>> {
+    pub(crate) fn peer_links(&self) -> Option<&BTreeMap<usize, PeerLink>> {
         Some(&self.as_running()?.peer_links)
     }
 
     /// Returns when its hub last had lagging watchers.
-    pub fn hub_behind_at(&self) -> Option<Micros> {
+    pub(crate) fn hub_behind_at(&self) -> Option<Micros> {
         self.as_running()?.hub.behind_at
     }
 
-    pub fn view(&self) -> Option<View> {
+    pub(crate) fn view(&self) -> Option<View> {
         Some(self.as_running()?.view)
     }
 
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.view().is_some_and(|view| view.role == RoleKind::Leader)
     }
 
-    pub fn store(&self) -> Option<&Store> {
+    pub(crate) fn store(&self) -> Option<&Store> {
         Some(&self.as_running()?.store)
     }
 
     /// Returns the number of calls that await a response.
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.as_running().map_or(0, |running| running.waiters.len())
     }
 
     /// Whether it has a membership change request in progress.
-    pub fn has_pending_member_change(&self) -> bool {
+    pub(crate) fn has_pending_member_change(&self) -> bool {
         self.as_running().is_some_and(|running| running.member_changes > 0)
     }
 
     /// Records the time of an actor's next turn, and returns the boot number. Returns `None` if a
     /// turn is already scheduled or there is no process.
-    pub fn schedule_turn(&mut self, actor: Actor, time: Micros) -> Option<u64> {
+    pub(crate) fn schedule_turn(&mut self, actor: Actor, time: Micros) -> Option<u64> {
         let process = self.process.as_mut()?;
         let due = &mut process.due[actor as usize];
         if due.is_some() {
@@ -290,7 +290,7 @@ impl Host {
 
     /// Consumes an actor's turn if it is due, and returns whether it was. A stalled actor keeps its
     /// turn until it resumes.
-    pub fn begin_turn(&mut self, boot: u64, actor: Actor, now: Micros) -> bool {
+    pub(crate) fn begin_turn(&mut self, boot: u64, actor: Actor, now: Micros) -> bool {
         let Some(process) = self.process.as_mut().filter(|process| process.boot == boot) else {
             return false;
         };
@@ -302,7 +302,7 @@ impl Host {
 
     /// Adds or removes one stall of an actor. Returns whether the actor has resumed and missed a
     /// turn.
-    pub fn stall(&mut self, actor: Actor, on: bool, now: Micros) -> bool {
+    pub(crate) fn stall(&mut self, actor: Actor, on: bool, now: Micros) -> bool {
         let Some(process) = &mut self.process else { return false };
         let stalls = &mut process.stalls[actor as usize];
         *stalls = if on { *stalls + 1 } else { stalls.saturating_sub(1) };
@@ -310,14 +310,14 @@ impl Host {
         is_resumed && process.due[actor as usize].take_if(|due| *due <= now).is_some()
     }
 
-    pub fn is_stalled(&self, actor: Actor) -> bool {
+    pub(crate) fn is_stalled(&self, actor: Actor) -> bool {
         self.process.as_ref().is_some_and(|process| process.stalls[actor as usize] > 0)
     }
 }
 
 impl Process {
     /// What a handshake needs, once the planner is done.
-    pub fn admission(&mut self) -> Option<(&mut Admission, &Store)> {
+    pub(crate) fn admission(&mut self) -> Option<(&mut Admission, &Store)> {
         let admission = self.admission.as_mut()?;
         match &self.stage {
             Stage::Starting(_) => None,
@@ -329,7 +329,7 @@ impl Process {
         }
     }
 
-    pub fn running(&mut self) -> Option<&mut Running> {
+    pub(crate) fn running(&mut self) -> Option<&mut Running> {
         match &mut self.stage {
             Stage::Running(running) => Some(running),
             Stage::Starting(_) | Stage::Waiting(_) => None,
@@ -337,7 +337,7 @@ impl Process {
     }
 
     /// Returns the name of the WAL segment that is being preallocated.
-    pub fn preallocating_file(&self) -> Option<&str> {
+    pub(crate) fn preallocating_file(&self) -> Option<&str> {
         match &self.stage {
             Stage::Running(running) => running.preallocator.current_file(),
             Stage::Starting(_) | Stage::Waiting(_) => None,
@@ -345,7 +345,7 @@ impl Process {
     }
 
     /// The operation on the snapshot files that is in progress.
-    pub fn snapshot_op(&self) -> Option<&FileOp> {
+    pub(crate) fn snapshot_op(&self) -> Option<&FileOp> {
         match &self.stage {
             Stage::Running(running) => running.snapshots.ops.front(),
             Stage::Starting(_) | Stage::Waiting(_) => None,
@@ -354,4 +354,4 @@ impl Process {
 }
 
 /// The streamed ranges whose client has not read the latest page, by call number.
-pub type OpenPages = BTreeMap<u32, (CallOrigin, Route)>;
+pub(crate) type OpenPages = BTreeMap<u32, (CallOrigin, Route)>;

@@ -12,7 +12,7 @@ const MAX_BATCH_DELAY: Duration = Duration::from_micros(MILLI);
 
 /// The pending inputs, in order of arrival.
 #[derive(Debug)]
-pub struct Inputs {
+pub(crate) struct Inputs {
     waiting: Vec<Input>,
     batching: Option<Batcher>,
 }
@@ -20,22 +20,22 @@ pub struct Inputs {
 impl Inputs {
     /// Creates an inbox. Proposals are batched while at least `threshold` requests await a
     /// response; 0 disables batching.
-    pub fn new(first: Option<Input>, threshold: u64) -> Self {
+    pub(crate) fn new(first: Option<Input>, threshold: u64) -> Self {
         let batching = (threshold > 0).then(|| Batcher::new(threshold as usize, MAX_BATCH_DELAY));
         Self { waiting: first.into_iter().collect(), batching }
     }
 
-    pub fn push(&mut self, input: Input) {
+    pub(crate) fn push(&mut self, input: Input) {
         self.waiting.push(input);
     }
 
-    pub fn all(&self) -> &[Input] {
+    pub(crate) fn all(&self) -> &[Input] {
         &self.waiting
     }
 
     /// Takes the inputs for one turn. With batching, proposals come last, and may be held back
     /// unless a tick has elapsed.
-    pub fn take(&mut self, local: Micros, ticked: bool) -> Vec<Input> {
+    pub(crate) fn take(&mut self, local: Micros, ticked: bool) -> Vec<Input> {
         let waiting = std::mem::take(&mut self.waiting);
         let Some(gathering) = &mut self.batching else { return waiting };
         let waits = !ticked && gathering.wait(Duration::from_micros(local)).is_some();
@@ -51,14 +51,14 @@ impl Inputs {
     }
 
     /// Recycles an emptied buffer, to avoid an allocation on every tick.
-    pub fn reuse(&mut self, emptied: Vec<Input>) {
+    pub(crate) fn reuse(&mut self, emptied: Vec<Input>) {
         if self.waiting.capacity() == 0 {
             self.waiting = emptied;
         }
     }
 
     /// Records the writes of a turn. Returns whether held-back proposals can now be handled.
-    pub fn finish_turn(&mut self, writes: &[Write], requests: usize, local: Micros) -> bool {
+    pub(crate) fn finish_turn(&mut self, writes: &[Write], requests: usize, local: Micros) -> bool {
         let Some(gathering) = &mut self.batching else { return false };
         let now = Duration::from_micros(local);
         gathering.note_writes(writes, requests, now);

@@ -11,20 +11,20 @@ use crate::cluster::log_model::EntryDigest;
 
 /// The label of each command, by its hash. The model of a log has no commands.
 #[derive(Debug, Default)]
-pub struct Labels(FastMap<u64, String>);
+pub(crate) struct Labels(FastMap<u64, String>);
 
 impl Labels {
-    pub fn add(&mut self, entry: &Entry) {
+    pub(crate) fn add(&mut self, entry: &Entry) {
         self.0.entry(EntryDigest::of(entry).hash).or_insert_with(|| label(entry));
     }
 
-    pub fn of(&self, digest: EntryDigest) -> String {
+    pub(crate) fn of(&self, digest: EntryDigest) -> String {
         self.0.get(&digest.hash).cloned().unwrap_or_default()
     }
 }
 
 /// Returns a key as a plan names it: `k1` for `k01`.
-pub fn key_name(key: &[u8]) -> String {
+pub(crate) fn key_name(key: &[u8]) -> String {
     let key = String::from_utf8_lossy(&key[..key.len().min(8)]).escape_default().to_string();
     key.strip_prefix("k0").map_or(key.clone(), |number| format!("k{number}"))
 }

@@ -22,11 +22,11 @@ enum Topic {
 
 /// The leader's responses by recipient and topic, each with its sender's boot and its size.
 #[derive(Debug, Default)]
-pub struct LateResponses(BTreeMap<(usize, Topic), (u64, Envelope, usize)>);
+pub(crate) struct LateResponses(BTreeMap<(usize, Topic), (u64, Envelope, usize)>);
 
 /// Saves an outgoing response. For an outgoing request, resends the response that an earlier boot
 /// of the requester received on the same topic.
-pub fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: usize) {
+pub(crate) fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: usize) {
     if !cluster.plan.settings.late_responses || cluster.timeline.phase != Phase::Safety {
         return;
     }

@@ -23,7 +23,7 @@ use crate::base::violation::{Invariant, Violation};
 
 /// The unfinished responses of one process, by number.
 #[derive(Debug, Default)]
-pub struct LazyResponses {
+pub(crate) struct LazyResponses {
     /// What the results of apply omit, until they reach their calls.
     pub omitted: BTreeMap<RequestId, OmittedPairs>,
     all: BTreeMap<u64, LazyResponse>,
@@ -48,7 +48,7 @@ enum Kind {
 }
 
 impl LazyResponses {
-    pub fn calls(&self) -> impl Iterator<Item = CallOrigin> {
+    pub(crate) fn calls(&self) -> impl Iterator<Item = CallOrigin> {
         self.all.values().map(|response| response.origin)
     }
 }
@@ -64,7 +64,7 @@ impl Kind {
 }
 
 /// Sends the response of a call that has succeeded, with the key-values that its entry omitted.
-pub fn begin(
+pub(crate) fn begin(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -105,7 +105,7 @@ pub fn begin(
 }
 
 /// Continues a response with these values.
-pub fn send(
+pub(crate) fn send(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,

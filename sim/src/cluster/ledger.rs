@@ -13,7 +13,7 @@ use crate::base::time::Micros;
 
 /// The records that workloads, invariants and the final history share.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     pub applied: AppliedHistory,
     pub outcomes: CallOutcomes,
     /// Set if the writes of an application are followed.
@@ -32,7 +32,7 @@ pub struct Ledger {
 
 impl Ledger {
     /// Returns the oldest pending lease request of a process.
-    pub fn oldest_lease_request(
+    pub(crate) fn oldest_lease_request(
         &self,
         member: NodeId,
         boot: u64,

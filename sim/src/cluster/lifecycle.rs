@@ -34,7 +34,7 @@ const MAX_EXIT_DELAY: Micros = 5 * MILLI;
 
 /// The state of a process's URL publication and graceful shutdown.
 #[derive(Debug)]
-pub struct Lifecycle {
+pub(crate) struct Lifecycle {
     publish: Option<Publish>,
     resign: Option<Resign>,
     /// When its shutdown began.
@@ -43,13 +43,13 @@ pub struct Lifecycle {
 
 impl Lifecycle {
     /// Creates the state of a new process.
-    pub fn new(publishes: bool) -> Self {
-        Self { publish: publishes.then(|| Publish::new()), resign: None, stopping: None }
+    pub(crate) fn new(publishes: bool) -> Self {
+        Self { publish: publishes.then(|| Publish::default()), resign: None, stopping: None }
     }
 }
 
 /// Advances a member's background tasks after a turn of consensus.
-pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) -> Check {
+pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) -> Check {
     membership::exit_if_removed(cluster, hooks, member);
     let Some(view) = cluster.hosts[member].view() else { return Ok(()) };
     compactor::step(cluster, hooks, member, CompactionInput::Tick(Ticks(ticks)));
@@ -81,20 +81,25 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
 }
 
 /// Begins a graceful shutdown.
-pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let (leads, now) = (cluster.hosts[member].leads(), cluster.time_of(member));
     // A process that is still starting has no leadership to transfer.
     let Some(running) = cluster.hosts[member].running() else {
         return process::crash(cluster, hooks, member, false);
     };
-    running.lifecycle.resign = Some(Resign::new());
+    running.lifecycle.resign = Some(Resign::default());
     running.lifecycle.stopping = Some(now);
     cluster.out.count(Counter::Stops);
     step_resign(cluster, member, ResignInput::Told { leads });
 }
 
 /// Handles the result of a publication or a leadership transfer.
-pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, result: &CallResult) {
+pub(crate) fn on_response(
+    cluster: &mut Cluster,
+    member: usize,
+    origin: CallOrigin,
+    result: &CallResult,
+) {
     if origin == CallOrigin::Publish {
         return step_publish(cluster, member, PublishInput::Answered(result.is_ok()));
     }
@@ -107,7 +112,7 @@ pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, res
 }
 
 /// Checks that a member's publication is not throttled, even if its store lags (KV-35).
-pub fn check_publication(cluster: &mut Cluster, member: usize, outcome: &RequestOutcome) {
+pub(crate) fn check_publication(cluster: &mut Cluster, member: usize, outcome: &RequestOutcome) {
     if *outcome == RequestOutcome::Failed(Unavailable::TooManyRequests) {
         let what = format!("{} throttles the publication of its own name", Name(member));
         cluster.fail(Violation::new(Invariant::Liveness, what));
@@ -159,7 +164,7 @@ fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool
 }
 
 /// Returns the members whose current URLs are missing from some member's list.
-pub fn unlisted(cluster: &Cluster) -> Vec<String> {
+pub(crate) fn unlisted(cluster: &Cluster) -> Vec<String> {
     let in_service = |member: &usize| !cluster.hosts[*member].retired;
     let listed = |member: usize, by: usize| {
         let (name, urls) = attributes(cluster, member);

@@ -32,11 +32,11 @@ const RETRY_DELAY: Micros = 20 * MILLI;
 /// next attempt must succeed.
 const RECONNECT_TIMEOUT: Micros = 6 * SECOND;
 /// The maximum number of accepted connections whose handshake has not begun.
-pub const SILENT_CONNECTIONS: usize = 16;
+pub(crate) const SILENT_CONNECTIONS: usize = 16;
 
 /// The connections to one peer.
 #[derive(Debug)]
-pub struct PeerLink {
+pub(crate) struct PeerLink {
     link: Link,
     open: BTreeMap<ConnectionId, End>,
     accepted: u64,
@@ -49,13 +49,13 @@ pub struct PeerLink {
 }
 
 impl PeerLink {
-    pub fn spare_route(&self) -> Option<End> {
+    pub(crate) fn spare_route(&self) -> Option<End> {
         self.open.get(&self.link.spare_route()?).copied()
     }
 }
 
 /// The path of an outgoing message.
-pub enum Route {
+pub(crate) enum Route {
     /// Members are always connected in this plan.
     Any,
     /// The message is sent over this connection.
@@ -65,7 +65,7 @@ pub enum Route {
 }
 
 /// Creates the links of a new process, by peer.
-pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerLink> {
+pub(crate) fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerLink> {
     if !cluster.plan.settings.peer_connections {
         return BTreeMap::new();
     }
@@ -88,23 +88,23 @@ pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerL
 }
 
 /// The number of peer URLs of each member. Only the last one works.
-pub fn peer_urls(cluster: &Cluster) -> usize {
+pub(crate) fn peer_urls(cluster: &Cluster) -> usize {
     1 + cluster.plan.settings.dead_peer_urls as usize
 }
 
 /// Whether a member reports refused connections to Raft.
-pub fn has_fast_failover(cluster: &Cluster, member: usize) -> bool {
+pub(crate) fn has_fast_failover(cluster: &Cluster, member: usize) -> bool {
     cluster.plan.settings.fast_failover && !cluster.runs_old_release(member)
 }
 
 /// Whether a member has a connection to a peer, or a dial in progress.
-pub fn has_socket(cluster: &Cluster, member: usize, peer: usize) -> bool {
+pub(crate) fn has_socket(cluster: &Cluster, member: usize, peer: usize) -> bool {
     let link = cluster.hosts[member].peer_links().and_then(|links| links.get(&peer));
     link.is_some_and(|link| !link.open.is_empty())
 }
 
 /// Records the URLs that a member's store lists for a peer, and notifies the link if they changed.
-pub fn update_peer_urls(
+pub(crate) fn update_peer_urls(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -120,7 +120,7 @@ pub fn update_peer_urls(
 }
 
 /// Returns the path for a message from `member` to `to`.
-pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
+pub(crate) fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
     if !cluster.plan.settings.peer_connections {
         return Route::Any;
     }
@@ -138,7 +138,7 @@ pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
 }
 
 /// Notifies the link that a message arrived at `end`. Returns whether a live process owns that end.
-pub fn on_receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
+pub(crate) fn on_receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
     let Some(owner) = live_owner(cluster, end) else {
         reset(cluster, end);
         return false;
@@ -154,7 +154,7 @@ pub fn on_receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
 }
 
 /// Advances the timers of a member's links, tokens and authentication attempts.
-pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) {
+pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) {
     if let Some(running) = cluster.hosts[member].running() {
         running.silent.tick(Ticks(ticks));
         running.tokens.tick(Ticks(ticks));
@@ -168,7 +168,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
 }
 
 /// Drops the connections of a dead process. Peers see them close, unless the machine lost power.
-pub fn close_connections(cluster: &mut Cluster, member: usize, boot: u64, power_loss: bool) {
+pub(crate) fn close_connections(cluster: &mut Cluster, member: usize, boot: u64, power_loss: bool) {
     for end in cluster.network.connections.ends_of(member, boot) {
         cluster.network.connections.drop_end(end);
         if !power_loss {
@@ -178,7 +178,7 @@ pub fn close_connections(cluster: &mut Cluster, member: usize, boot: u64, power_
 }
 
 /// Handles the next signal at one end of a connection.
-pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
+pub(crate) fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let host = cluster.network.connections.host(end);
     if cluster.hosts[host].is_stalled(Actor::Consensus) {
         // The kernel buffers it until the process resumes.
@@ -245,7 +245,7 @@ fn on_refused(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usi
 }
 
 /// A firewall resets the connections on these links, and refuses new ones until the fault ends.
-pub fn reject(cluster: &mut Cluster, fault: u32, links: &[(usize, usize)]) {
+pub(crate) fn reject(cluster: &mut Cluster, fault: u32, links: &[(usize, usize)]) {
     for end in cluster.network.connections.begin_rejecting(fault, links) {
         let latency = cluster.network.connections.next_latency(end);
         schedule_signal(cluster, end, Signal::Gone("connection reset"), latency);
@@ -253,7 +253,7 @@ pub fn reject(cluster: &mut Cluster, fault: u32, links: &[(usize, usize)]) {
 }
 
 /// Whether every member in service is connected to every peer that it can dial.
-pub fn are_connected(cluster: &Cluster) -> bool {
+pub(crate) fn are_connected(cluster: &Cluster) -> bool {
     let in_service = |member: &usize| !cluster.hosts[*member].retired;
     let dialled = |member: usize, peer: usize| {
         !cluster.network.connections.can_be_dialled(peer)
@@ -270,7 +270,7 @@ pub fn are_connected(cluster: &Cluster) -> bool {
 }
 
 /// Whether messages from or to a member are routed over a connection that has died undetected.
-pub fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
+pub(crate) fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
     let is_dead = |from: usize, to: usize| {
         route_to(cluster, from, to).is_some_and(|end| !cluster.network.connections.carries(end))
     };
@@ -279,7 +279,7 @@ pub fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
 }
 
 /// Whether what a member sends to a peer leaves on a working connection.
-pub fn has_live_route(cluster: &Cluster, member: usize, peer: usize) -> bool {
+pub(crate) fn has_live_route(cluster: &Cluster, member: usize, peer: usize) -> bool {
     let is_live = |end: End| {
         cluster.network.connections.carries(end) && live_owner(cluster, end.other()).is_some()
     };
@@ -291,15 +291,19 @@ fn route_to(cluster: &Cluster, member: usize, peer: usize) -> Option<End> {
 }
 
 /// Whether the deadline for reconnecting after the faults has passed.
-pub fn must_be_connected(cluster: &Cluster) -> bool {
+pub(crate) fn must_be_connected(cluster: &Cluster) -> bool {
     cluster.now > cluster.plan.settings.duration + reconnect_timeout(cluster)
 }
 
-pub fn reconnect_timeout(cluster: &Cluster) -> Micros {
+pub(crate) fn reconnect_timeout(cluster: &Cluster) -> Micros {
     cluster.plan.settings.timeout_scale().number(RECONNECT_TIMEOUT)
 }
 
-pub fn peer_link(cluster: &mut Cluster, member: usize, peer: usize) -> Option<&mut PeerLink> {
+pub(crate) fn peer_link(
+    cluster: &mut Cluster,
+    member: usize,
+    peer: usize,
+) -> Option<&mut PeerLink> {
     cluster.hosts[member].running()?.peer_links.get_mut(&peer)
 }
 
@@ -459,7 +463,7 @@ fn can_accept(cluster: &mut Cluster, member: usize) -> bool {
 }
 
 /// Opens more connections to a member than it accepts, and sends no handshake on them.
-pub fn open_silent_connections(cluster: &mut Cluster, member: usize) {
+pub(crate) fn open_silent_connections(cluster: &mut Cluster, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let replaced =
         (0..2 * SILENT_CONNECTIONS).filter_map(|_| running.silent.enter().ok()?.instead_of);
@@ -488,7 +492,7 @@ fn reset(cluster: &mut Cluster, end: End) {
     }
 }
 
-pub fn schedule_signal(cluster: &mut Cluster, end: End, signal: Signal, span: Micros) {
+pub(crate) fn schedule_signal(cluster: &mut Cluster, end: End, signal: Signal, span: Micros) {
     cluster.network.connections.put(end, signal);
     cluster.schedule_after(span, Event::Signal(end));
 }

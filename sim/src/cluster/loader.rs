@@ -23,7 +23,7 @@ use crate::plan::{Moment, Settings};
 
 /// The loads of one process, numbered in the order of their arrival.
 #[derive(Debug)]
-pub struct Loader {
+pub(crate) struct Loader {
     queue: LoadQueue<u64>,
     bypass: CacheBypass,
     loads: BTreeMap<u64, Load>,
@@ -40,7 +40,7 @@ struct Load {
 
 /// What continues after a load.
 #[derive(Debug)]
-pub enum Waiter {
+pub(crate) enum Waiter {
     Call(CallOrigin, Box<Route>),
     SlowReader(u32),
     Response(CallOrigin, u64),
@@ -49,7 +49,7 @@ pub enum Waiter {
 
 /// A decision of the core about a load, for the invariants.
 #[derive(Clone, Copy, Debug)]
-pub enum LoadDecision {
+pub(crate) enum LoadDecision {
     Queued(u64, QueuedLoad),
     Repeated {
         load: u64,
@@ -65,18 +65,18 @@ pub enum LoadDecision {
 }
 
 impl Loader {
-    pub fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         let queue = LoadQueue::new(max_threads(settings));
         Self { queue, bypass: CacheBypass::default(), loads: BTreeMap::new(), next: 0 }
     }
 
     /// Returns the number of unfinished loads.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.loads.len()
     }
 
     /// Returns the calls that wait for a load before their response.
-    pub fn calls(&self) -> impl Iterator<Item = CallOrigin> {
+    pub(crate) fn calls(&self) -> impl Iterator<Item = CallOrigin> {
         self.loads.values().filter_map(|load| match load.waiter {
             Waiter::Call(origin, _) => Some(origin),
             Waiter::SlowReader(_) | Waiter::Response(..) | Waiter::Stream(_) => None,
@@ -95,7 +95,7 @@ impl fmt::Display for Waiter {
 }
 
 /// Displays the call that a load is for.
-pub struct Purpose(pub CallOrigin);
+pub(crate) struct Purpose(pub CallOrigin);
 
 impl fmt::Display for Purpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -109,12 +109,12 @@ impl fmt::Display for Purpose {
     }
 }
 
-pub fn max_threads(settings: &Settings) -> NonZeroUsize {
+pub(crate) fn max_threads(settings: &Settings) -> NonZeroUsize {
     NonZeroUsize::new(settings.load_threads as usize).unwrap_or(NonZeroUsize::MAX)
 }
 
 /// Queues a load.
-pub fn push(
+pub(crate) fn push(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -132,7 +132,7 @@ pub fn push(
 }
 
 /// Queues the load of a value that a slow reader had to release.
-pub fn push_repeated(
+pub(crate) fn push_repeated(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -152,7 +152,7 @@ pub fn push_repeated(
 }
 
 /// Retries a load that has not finished in time.
-pub fn retry(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
+pub(crate) fn retry(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
     let Some(loader) = loader(cluster, member) else { return };
     let Some(Load { queued: Some(load), .. }) = loader.loads.get_mut(&number) else { return };
     let queued = loader.queue.retry(*load);
@@ -178,7 +178,7 @@ fn start_thread(cluster: &mut Cluster, member: usize) {
 }
 
 /// Gives an idle thread its next load.
-pub fn take(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn take(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(next) = loader(cluster, member).map(|loader| loader.queue.take()) else { return };
     cluster.report(hooks.checker.on_load(cluster, member, LoadDecision::Taken(next)));
     if let Some(number) = next {
@@ -187,7 +187,7 @@ pub fn take(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 }
 
 /// Reads the backend.
-pub fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
+pub(crate) fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
     if backend_reads::exit_if_disk_fails(cluster, hooks, member) {
         return;
     }
@@ -203,7 +203,7 @@ pub fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64
 }
 
 /// Offers the loaded values to the cache, and repeats the step that requested them.
-pub fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
+pub(crate) fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
     let Some(Load { waiter, values, queued }) = remove(cluster, member, number) else { return };
     take(cluster, hooks, member);
     if queued.is_some() {

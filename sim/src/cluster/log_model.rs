@@ -14,7 +14,7 @@ use crate::base::keyed_rng::fold;
 
 /// Identifies an entry: two entries at the same index are equal if their digests are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EntryDigest {
+pub(crate) struct EntryDigest {
     /// Its term.
     pub term: Term,
     /// The hash of its command.
@@ -24,14 +24,14 @@ pub struct EntryDigest {
 impl EntryDigest {
     /// Computes the digest of an entry.
     #[must_use]
-    pub fn of(entry: &Entry) -> Self {
+    pub(crate) fn of(entry: &Entry) -> Self {
         Self { term: entry.term, hash: fold(&entry.command) }
     }
 }
 
 /// A write to the log, with digests instead of entries.
 #[derive(Clone, Debug)]
-pub struct LogWrite {
+pub(crate) struct LogWrite {
     /// The write's number.
     pub number: u64,
     /// The hard state after it.
@@ -47,7 +47,7 @@ pub struct LogWrite {
 impl LogWrite {
     /// Converts a WAL write of the core.
     #[must_use]
-    pub fn of(write: &Write) -> Self {
+    pub(crate) fn of(write: &Write) -> Self {
         Self {
             number: write.number,
             hard: write.hard_state,
@@ -60,7 +60,7 @@ impl LogWrite {
 
 /// One state of a member's log and hard state.
 #[derive(Clone, Debug, Default)]
-pub struct LogModel {
+pub(crate) struct LogModel {
     /// Term and vote.
     pub hard: HardState,
     /// The entry that precedes the first retained one.
@@ -71,33 +71,33 @@ pub struct LogModel {
 impl LogModel {
     /// Creates a model from the state that a restart recovered.
     #[must_use]
-    pub fn new(hard: HardState, base: LogId, entries: &[Entry]) -> Self {
+    pub(crate) fn new(hard: HardState, base: LogId, entries: &[Entry]) -> Self {
         Self { hard, base, entries: entries.iter().map(EntryDigest::of).collect() }
     }
 
     /// The last index.
     #[must_use]
-    pub fn last(&self) -> Index {
+    pub(crate) fn last(&self) -> Index {
         Index(self.base.index.0 + self.entries.len() as u64)
     }
 
     /// The last entry.
     #[must_use]
-    pub fn last_id(&self) -> LogId {
+    pub(crate) fn last_id(&self) -> LogId {
         let index = self.last();
         LogId { index, term: self.term_at(index).unwrap_or_default() }
     }
 
     /// Returns the entry at `index`, or `None` at the base or outside the log.
     #[must_use]
-    pub fn at(&self, index: Index) -> Option<EntryDigest> {
+    pub(crate) fn at(&self, index: Index) -> Option<EntryDigest> {
         let offset = index.0.checked_sub(self.base.index.0 + 1)?;
         self.entries.get(offset as usize).copied()
     }
 
     /// Returns the term at `index`, which may be the base.
     #[must_use]
-    pub fn term_at(&self, index: Index) -> Option<Term> {
+    pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {
             return Some(self.base.term);
         }
@@ -106,12 +106,12 @@ impl LogModel {
 
     /// Whether it holds an entry of this term at this index, or has discarded it.
     #[must_use]
-    pub fn covers(&self, index: Index, term: Term) -> bool {
+    pub(crate) fn covers(&self, index: Index, term: Term) -> bool {
         index <= self.base.index || self.term_at(index) == Some(term)
     }
 
     /// Applies a write. Returns how many entries it has replaced.
-    pub fn apply(&mut self, change: &LogWrite) -> usize {
+    pub(crate) fn apply(&mut self, change: &LogWrite) -> usize {
         self.hard = change.hard;
         let mut replaced = 0;
         if let Some(discard) = change.discard {
@@ -141,7 +141,7 @@ impl LogModel {
     /// Whether `rest` equals this state, except for a prefix that it omits because the store covers
     /// it.
     #[must_use]
-    pub fn ends_with(&self, rest: &Self) -> bool {
+    pub(crate) fn ends_with(&self, rest: &Self) -> bool {
         let from = self.base.index.max(rest.base.index).0 + 1;
         rest.hard == self.hard
             && rest.last() == self.last()
@@ -151,7 +151,7 @@ impl LogModel {
     /// Whether a recovered log matches this state. It may start earlier, because discarded entries
     /// need not be removed immediately.
     #[must_use]
-    pub fn matches_recovered(&self, recovered: &Self) -> bool {
+    pub(crate) fn matches_recovered(&self, recovered: &Self) -> bool {
         let from = self.base.index.0 + 1;
         recovered.hard == self.hard
             && recovered.last() == self.last()

@@ -10,7 +10,7 @@ use crate::base::counters::Counter;
 use crate::base::ids::id;
 
 /// Informs a member without a backend which peers support keyspace requests.
-pub fn report_peer_releases(cluster: &mut Cluster, member: usize) {
+pub(crate) fn report_peer_releases(cluster: &mut Cluster, member: usize) {
     for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
         if cluster.hosts[other].is_spare {
             continue;
@@ -24,7 +24,7 @@ pub fn report_peer_releases(cluster: &mut Cluster, member: usize) {
 
 /// Updates all members without a backend after a process has started, possibly with another
 /// release.
-pub fn refresh_peer_releases(cluster: &mut Cluster) {
+pub(crate) fn refresh_peer_releases(cluster: &mut Cluster) {
     if !cluster.has_old_release(cluster) {
         return;
     }
@@ -34,7 +34,7 @@ pub fn refresh_peer_releases(cluster: &mut Cluster) {
 }
 
 /// Records that a member has a backend again, if it had lost it.
-pub fn mark_recovered(cluster: &mut Cluster, member: usize) {
+pub(crate) fn mark_recovered(cluster: &mut Cluster, member: usize) {
     if std::mem::take(&mut cluster.hosts[member].backend_lost) {
         cluster.out.count(Counter::StoresReplaced);
     }

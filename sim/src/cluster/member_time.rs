@@ -18,7 +18,7 @@ use crate::base::time::{Micros, TICK};
 
 /// An instant in the life of a member, across restarts. Compare only instants of the same member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct MemberTime {
+pub(crate) struct MemberTime {
     usable: Micros,
     clock: Micros,
     virtual_time: Micros,
@@ -26,33 +26,33 @@ pub struct MemberTime {
 
 impl MemberTime {
     /// Records a turn of consensus, before which the member's clock had advanced by `ticks`.
-    pub fn advance(&mut self, ticks: Ticks) {
+    pub(crate) fn advance(&mut self, ticks: Ticks) {
         self.usable += ticks.0.min(1) * TICK;
         self.clock += ticks.0 * TICK;
     }
 
     /// The instant at `virtual_time`, if the member has had no turn since this one.
-    pub fn at(self, virtual_time: Micros) -> Self {
+    pub(crate) fn at(self, virtual_time: Micros) -> Self {
         Self { virtual_time, ..self }
     }
 
     /// The time that the member could use: the ticks at which it ran.
-    pub fn usable_since(self, earlier: Self) -> Micros {
+    pub(crate) fn usable_since(self, earlier: Self) -> Micros {
         self.usable - earlier.usable
     }
 
     /// The time that the member has seen pass on its clock.
-    pub fn clock_since(self, earlier: Self) -> Micros {
+    pub(crate) fn clock_since(self, earlier: Self) -> Micros {
         self.clock - earlier.clock
     }
 
     /// The time that has passed by the member's clock or in reality, whichever is longer.
-    pub fn elapsed_since(self, earlier: Self) -> Micros {
+    pub(crate) fn elapsed_since(self, earlier: Self) -> Micros {
         self.clock_since(earlier).max(self.virtual_time - earlier.virtual_time)
     }
 
     /// Excludes the current tick from a span that starts at this instant.
-    pub fn skip_tick(&mut self) {
+    pub(crate) fn skip_tick(&mut self) {
         self.advance(Ticks(1));
     }
 }

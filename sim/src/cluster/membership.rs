@@ -19,7 +19,7 @@ const MAX_EXIT_DELAY: Micros = SECOND;
 
 /// Handles an applied membership change: updates the links and the corruption check, and starts
 /// added machines.
-pub fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(store) = cluster.hosts[member].store() else { return };
     let listed: Vec<usize> = store.members().iter().map(|member| member.id as usize - 1).collect();
     let ids = listed.iter().map(|member| id(*member)).collect();
@@ -52,7 +52,7 @@ fn can_learn_of_removal(cluster: &Cluster, member: usize) -> bool {
 }
 
 /// Stops a removed member, a random time after it could have learned of its removal.
-pub fn exit_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn exit_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !can_learn_of_removal(cluster, member) {
         return;
     }
@@ -65,7 +65,7 @@ pub fn exit_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
 }
 
 /// Stops a removed member permanently.
-pub fn retire_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn retire_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.out.count(Counter::MembersRemoved);
     process::retire(cluster, hooks, member, RejectReason::Removed);
     let host = &mut cluster.hosts[member];
@@ -75,7 +75,7 @@ pub fn retire_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 
 /// Whether the voter set matches the member list, and no membership change is pending. A pending
 /// request may reach the leader seconds after the faults, and cause a leadership transfer.
-pub fn members_are_settled(cluster: &Cluster) -> bool {
+pub(crate) fn members_are_settled(cluster: &Cluster) -> bool {
     if cluster.hosts.iter().any(Host::has_pending_member_change) {
         return false;
     }

@@ -11,66 +11,66 @@
 //! The cluster does not depend on faults, workloads or invariants. It calls them through [`Hooks`].
 
 mod activities;
-pub mod admission;
-pub mod application_writes;
-pub mod applied_history;
+pub(crate) mod admission;
+pub(crate) mod application_writes;
+pub(crate) mod applied_history;
 mod applier;
-pub mod archive_faults;
-pub mod archiver;
+pub(crate) mod archive_faults;
+pub(crate) mod archiver;
 mod backend_reads;
-pub mod backups;
+pub(crate) mod backups;
 mod body;
-pub mod boot;
-pub mod cache;
-pub mod call_outcomes;
-pub mod checker;
-pub mod compactor;
-pub mod consensus;
-pub mod corruption_check;
-pub mod disk_reports;
-pub mod disk_space;
-pub mod event;
-pub mod feature_levels;
-pub mod fields;
-pub mod hooks;
-pub mod host;
+pub(crate) mod boot;
+pub(crate) mod cache;
+pub(crate) mod call_outcomes;
+pub(crate) mod checker;
+pub(crate) mod compactor;
+pub(crate) mod consensus;
+pub(crate) mod corruption_check;
+pub(crate) mod disk_reports;
+pub(crate) mod disk_space;
+pub(crate) mod event;
+pub(crate) mod feature_levels;
+pub(crate) mod fields;
+pub(crate) mod hooks;
+pub(crate) mod host;
 mod inbox;
-pub mod labels;
+pub(crate) mod labels;
 mod late_responses;
 mod lazy_responses;
 mod ledger;
-pub mod lifecycle;
-pub mod links;
-pub mod loader;
-pub mod log_model;
+pub(crate) mod lifecycle;
+pub(crate) mod links;
+pub(crate) mod loader;
+pub(crate) mod log_model;
 mod lost_backend;
-pub mod member_time;
-pub mod membership;
-pub mod observations;
+pub(crate) mod member_time;
+pub(crate) mod membership;
+pub(crate) mod observations;
 mod output;
-pub mod passwords;
+pub(crate) mod passwords;
 mod planner;
 mod preallocator;
-pub mod process;
+pub(crate) mod process;
 mod queries;
-pub mod raft_model;
-pub mod record;
-pub mod releases;
-pub mod reply;
-pub mod response_memory;
+pub(crate) mod raft_model;
+pub(crate) mod record;
+pub(crate) mod releases;
+pub(crate) mod reply;
+pub(crate) mod response_memory;
 mod responses;
-pub mod router;
-pub mod slow_readers;
+pub(crate) mod router;
+pub(crate) mod slow_readers;
 mod snapshotter;
 mod stream_queues;
-pub mod streams;
+pub(crate) mod streams;
 pub(crate) mod sweeper;
-pub mod symptoms;
-pub mod timeline;
-pub mod v2_expiry;
-pub mod values;
-pub mod wal_writer;
-pub mod watch_hub;
+pub(crate) mod symptoms;
+pub(crate) mod timeline;
+pub(crate) mod v2_expiry;
+pub(crate) mod values;
+pub(crate) mod wal_writer;
+pub(crate) mod watch_hub;
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::raft::Entry;
@@ -102,10 +102,10 @@ use crate::env::network::streams::Streams;
 use crate::plan::{Actor, FaultKind, Plan};
 
 /// The id of the cluster in every run.
-pub const CLUSTER: ClusterId = ClusterId(0xc1);
+pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
 
 /// The system under test, and the records of what it has done.
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub plan: Plan,
     /// Whether the plan can change the membership.
     pub may_reconfigure: bool,
@@ -128,7 +128,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates the machines of a plan. No process runs yet.
-    pub fn new<M: RaftModel + 'static>(
+    pub(crate) fn new<M: RaftModel + 'static>(
         plan: Plan,
         new_model: fn((usize, usize), HardState, &Entry) -> M,
         reader: Option<Reader>,
@@ -161,25 +161,25 @@ impl Cluster {
     }
 
     /// The current instant for a member. It includes the tick of a turn from `on_round` onward.
-    pub fn time_of(&self, member: usize) -> MemberTime {
+    pub(crate) fn time_of(&self, member: usize) -> MemberTime {
         self.member_times[member].at(self.now)
     }
 
     /// Adds a line to the trace. Its text is part of the run hash.
-    pub fn log(&mut self, line: std::fmt::Arguments<'_>) {
+    pub(crate) fn log(&mut self, line: std::fmt::Arguments<'_>) {
         self.out.trace.event(self.now, line);
     }
 
     /// Fails the run if a check failed. The current turn continues.
     #[inline]
-    pub fn report(&mut self, check: Check) {
+    pub(crate) fn report(&mut self, check: Check) {
         if let Err(violation) = check {
             self.fail(violation);
         }
     }
 
     /// Hands a call to a member. Returns whether its process runs.
-    pub fn submit(&mut self, member: usize, origin: CallOrigin, call: Call) -> bool {
+    pub(crate) fn submit(&mut self, member: usize, origin: CallOrigin, call: Call) -> bool {
         let Some(running) = self.hosts[member].running() else { return false };
         self.out.fields.sent(&call.request);
         running.calls.push_back(PendingCall::New(origin, call));
@@ -188,7 +188,7 @@ impl Cluster {
         true
     }
 
-    pub fn run_actor(
+    pub(crate) fn run_actor(
         &mut self,
         hooks: &mut Hooks,
         member: usize,
@@ -218,28 +218,28 @@ impl Cluster {
 
     /// Returns the randomness for one kind of decision. Equal keys give equal values. `area` is
     /// hashed, so rewording it changes the run of every seed.
-    pub fn keyed_rng(&self, area: &str) -> KeyedRng {
+    pub(crate) fn keyed_rng(&self, area: &str) -> KeyedRng {
         KeyedRng::new(self.plan.settings.seed, area)
     }
 
-    pub fn fail(&mut self, violation: Violation) {
+    pub(crate) fn fail(&mut self, violation: Violation) {
         self.out.verdict.get_or_insert(Err(violation));
     }
 
-    pub fn schedule_at(&mut self, time: Micros, event: Event) {
+    pub(crate) fn schedule_at(&mut self, time: Micros, event: Event) {
         self.out.scheduled.push((time, event));
     }
 
-    pub fn schedule_after(&mut self, span: Micros, event: Event) {
+    pub(crate) fn schedule_after(&mut self, span: Micros, event: Event) {
         self.schedule_at(self.now + span, event);
     }
 
     /// Schedules a turn of an actor after the scheduling delay, unless one is already scheduled.
-    pub fn wake(&mut self, member: usize, actor: Actor) {
+    pub(crate) fn wake(&mut self, member: usize, actor: Actor) {
         self.wake_after(member, actor, self.plan.settings.scheduling_delay);
     }
 
-    pub fn wake_after(&mut self, member: usize, actor: Actor, span: Micros) {
+    pub(crate) fn wake_after(&mut self, member: usize, actor: Actor, span: Micros) {
         let time = self.now + span + self.thread_stall(member, actor);
         if let Some(boot) = self.hosts[member].schedule_turn(actor, time) {
             self.schedule_at(time, Event::Turn { host: member, boot, actor });
@@ -259,7 +259,7 @@ impl Cluster {
 }
 
 /// Displays a member index as its name in the trace: n1, n2, and so on.
-pub struct Name(pub usize);
+pub(crate) struct Name(pub usize);
 
 impl std::fmt::Display for Name {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -272,7 +272,7 @@ fn bootstrap_entry(members: usize) -> Entry {
     Entry { index: Index(1), term: Term(1), command: bootstrap_command(initial_members(members)) }
 }
 
-pub fn initial_members(members: usize) -> Vec<Member> {
+pub(crate) fn initial_members(members: usize) -> Vec<Member> {
     let listed = |member: usize| Member {
         id: id(member).0,
         name: format!("n{}", member + 1),

@@ -11,20 +11,20 @@ use crate::base::ids::id;
 use crate::plan::Settings;
 
 #[derive(Debug, Default)]
-pub struct Observing {
+pub(crate) struct Observing {
     pub observer: Observer,
     pub observations: Observations,
 }
 
 impl Observing {
-    pub fn new(settings: &Settings) -> Option<Box<Self>> {
+    pub(crate) fn new(settings: &Settings) -> Option<Box<Self>> {
         let is_checked = settings.diagnosis_check || settings.slow_link_check;
         (is_checked && settings.bulk_fragments).then(Box::default)
     }
 }
 
 /// Runs after each turn of consensus that has a tick.
-pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
+pub(crate) fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(observing) = &mut running.observing else { return };
     if !observing.observer.tick(ticks, &running.consensus) {
@@ -41,12 +41,12 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
     }
 }
 
-pub fn of(cluster: &mut Cluster, member: usize) -> Option<&mut Observations> {
+pub(crate) fn of(cluster: &mut Cluster, member: usize) -> Option<&mut Observations> {
     Some(&mut cluster.hosts[member].running()?.observing.as_mut()?.observations)
 }
 
 /// Returns what a running member would serve now.
-pub fn view(cluster: &Cluster, member: usize) -> Option<View> {
+pub(crate) fn view(cluster: &Cluster, member: usize) -> Option<View> {
     let running = cluster.hosts[member].as_running()?;
     Some(View {
         member_id: id(member).0,

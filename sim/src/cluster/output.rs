@@ -14,7 +14,7 @@ use crate::base::time::Micros;
 use crate::base::trace::Trace;
 
 /// The output so far.
-pub struct Output {
+pub(crate) struct Output {
     pub scheduled: Vec<(Micros, Event)>,
     pub changes: Vec<ProcessChange>,
     pub trace: Trace,
@@ -29,7 +29,7 @@ pub struct Output {
 }
 
 impl Output {
-    pub fn new(trace: Trace) -> Self {
+    pub(crate) fn new(trace: Trace) -> Self {
         Self {
             scheduled: Vec::new(),
             changes: Vec::new(),
@@ -43,22 +43,22 @@ impl Output {
         }
     }
 
-    pub fn label_entries(&mut self, entries: &[Entry]) {
+    pub(crate) fn label_entries(&mut self, entries: &[Entry]) {
         if self.trace.has_reader() {
             entries.iter().for_each(|entry| self.labels.add(entry));
         }
     }
 
-    pub fn count(&mut self, counter: Counter) {
+    pub(crate) fn count(&mut self, counter: Counter) {
         self.counters.count(counter);
     }
 
-    pub fn add(&mut self, counter: Counter, times: u64) {
+    pub(crate) fn add(&mut self, counter: Counter, times: u64) {
         self.counters.add(counter, times);
     }
 
     /// Counts on behalf of a checker. Nothing reads these counts during a run.
-    pub fn tally(&self, counter: Counter, times: u64) {
+    pub(crate) fn tally(&self, counter: Counter, times: u64) {
         self.tallies.borrow_mut().add(counter, times);
     }
 }

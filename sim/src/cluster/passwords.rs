@@ -22,7 +22,7 @@ const MISTYPED_PPM: u32 = 100_000;
 
 /// The pending authentication attempts of a process.
 #[derive(Debug)]
-pub struct PendingLogIns {
+pub(crate) struct PendingLogIns {
     /// Decides which attempt is verified next.
     pub order: AuthQueue,
     calls: BTreeMap<Attempt, (CallOrigin, Route)>,
@@ -31,13 +31,13 @@ pub struct PendingLogIns {
 
 impl PendingLogIns {
     /// Creates an empty queue.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { order: AuthQueue::new(PARALLEL), calls: BTreeMap::new(), last: 0 }
     }
 }
 
 /// Queues a call for password verification.
-pub fn await_password(
+pub(crate) fn await_password(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -67,7 +67,7 @@ pub fn await_password(
 }
 
 /// Begins the checks that are due.
-pub fn check_passwords(cluster: &mut Cluster, member: usize) {
+pub(crate) fn check_passwords(cluster: &mut Cluster, member: usize) {
     let Some(boot) = cluster.hosts[member].boot() else { return };
     let mut due = Vec::new();
     if let Some(running) = cluster.hosts[member].running() {
@@ -79,7 +79,12 @@ pub fn check_passwords(cluster: &mut Cluster, member: usize) {
 }
 
 /// Completes a verification, and resumes or rejects its call.
-pub fn password_checked(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, attempt: Attempt) {
+pub(crate) fn password_checked(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    attempt: Attempt,
+) {
     let is_correct =
         !cluster.keyed_rng("mistyped").of(member as u64).of(cluster.now).happens(MISTYPED_PPM);
     cluster.out.add(Counter::WrongPasswords, u64::from(!is_correct));

@@ -28,14 +28,14 @@ use crate::env::data_directory::DirectoryReader;
 
 /// A startup in progress.
 #[derive(Debug)]
-pub struct Startup {
+pub(crate) struct Startup {
     planner: Planner,
     pending: VecDeque<Operation>,
     /// Whether it waits for a peer that lists this member.
     pub is_searching: bool,
 }
 
-pub fn new_startup(cluster: &Cluster, member: usize) -> Startup {
+pub(crate) fn new_startup(cluster: &Cluster, member: usize) -> Startup {
     let initial = cluster.plan.settings.members as usize;
     let mut options = Options::new(cluster.layout(), releases::release_of(cluster, member));
     options.joins_existing = member >= initial;
@@ -50,7 +50,7 @@ pub fn new_startup(cluster: &Cluster, member: usize) -> Startup {
 }
 
 /// Runs a startup until it has to wait for the disk or for a peer.
-pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let identity = Identity { cluster: CLUSTER, member: id(member) };
     let recent = History::recent(cluster.plan.settings.recent_changes);
     let cache = values::cache(cluster, member);
@@ -104,7 +104,7 @@ fn search(cluster: &mut Cluster, member: usize, identity: Identity) -> bool {
 }
 
 /// The cluster according to the first reachable peer that lists the member.
-pub fn cluster_as_reported(cluster: &Cluster, member: usize) -> Option<RunningCluster> {
+pub(crate) fn cluster_as_reported(cluster: &Cluster, member: usize) -> Option<RunningCluster> {
     let identity = Identity { cluster: CLUSTER, member: id(member) };
     (0..cluster.hosts.len())
         .filter(|peer| *peer != member && cluster.network.is_open(member, *peer))

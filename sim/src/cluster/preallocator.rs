@@ -21,7 +21,7 @@ const FILL_LATENCY_FACTOR: Micros = 20;
 
 /// The preallocator of one process.
 #[derive(Debug, Default)]
-pub struct Preallocator {
+pub(crate) struct Preallocator {
     /// The WAL's requests. The first is in progress.
     requests: VecDeque<Preallocation>,
     /// The number of completed operations of the first request.
@@ -32,7 +32,7 @@ pub struct Preallocator {
 
 impl Preallocator {
     /// Returns the name of the file that is being created. The WAL does not use it yet.
-    pub fn current_file(&self) -> Option<&str> {
+    pub(crate) fn current_file(&self) -> Option<&str> {
         match self.requests.front()?.ops.first()? {
             FileOp::Create { name, .. } => Some(name),
             FileOp::Write { .. }
@@ -80,7 +80,7 @@ impl Host {
 }
 
 /// Queues the WAL's request for a segment.
-pub fn preallocate(cluster: &mut Cluster, member: usize, request: Preallocation) {
+pub(crate) fn preallocate(cluster: &mut Cluster, member: usize, request: Preallocation) {
     let Some((_, preallocator)) = cluster.hosts[member].preallocator() else { return };
     preallocator.requests.push_back(request);
     if preallocator.requests.len() == 1 {
@@ -89,7 +89,7 @@ pub fn preallocate(cluster: &mut Cluster, member: usize, request: Preallocation)
 }
 
 /// Completes the current operation, and begins the next.
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(boot) = cluster.hosts[member].boot() else { return };
     if complete_op(cluster, hooks, member) && cluster.is_alive(member, boot) {
         begin_next_op(cluster, member);

@@ -17,7 +17,7 @@ const SNAPSHOTS_KEY: &str = "shelf";
 const BACKEND_KEY: &str = "vault";
 
 /// Fails a file operation and kills the process, if a disk fault applies. Returns whether it did.
-pub fn fail_on_disk_error(
+pub(crate) fn fail_on_disk_error(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -53,7 +53,7 @@ pub fn fail_on_disk_error(
 }
 
 /// Retires a member that cannot start because its WAL is beyond repair.
-pub fn reject_startup(
+pub(crate) fn reject_startup(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -66,7 +66,7 @@ pub fn reject_startup(
 }
 
 /// Kills a process and discards its volatile state. A power loss also drops unsynced writes.
-pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power_loss: bool) {
+pub(crate) fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power_loss: bool) {
     let rng = cluster.keyed_rng("crash").of(member as u64).of(cluster.hosts[member].boots);
     let host = &mut cluster.hosts[member];
     let Some(process) = host.process.take() else { return };
@@ -109,11 +109,11 @@ pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power_loss
     hooks.callers.on_crash(cluster, member, &lost);
 }
 
-pub fn stall_all(cluster: &mut Cluster, member: usize, on: bool) {
+pub(crate) fn stall_all(cluster: &mut Cluster, member: usize, on: bool) {
     Actor::ALL.iter().for_each(|actor| stall(cluster, member, *actor, on));
 }
 
-pub fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
+pub(crate) fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
     let missed_turn = cluster.hosts[member].stall(actor, on, cluster.now);
     if missed_turn {
         cluster.wake(member, actor);
@@ -124,7 +124,12 @@ pub fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
 }
 
 /// Permanently stops a member whose data directory was rejected.
-pub fn retire(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, reason: RejectReason) {
+pub(crate) fn retire(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    reason: RejectReason,
+) {
     cluster.log(format_args!("{} is refused: {reason:?}", Name(member)));
     cluster.out.count(Counter::DirectoriesRejected);
     crash(cluster, hooks, member, false);

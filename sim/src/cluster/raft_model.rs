@@ -18,7 +18,7 @@ use crate::base::violation::Violation;
 use crate::plan::Settings;
 
 /// Records what members write, send and apply, and checks Raft's safety properties as it does.
-pub trait RaftModel: Send {
+pub(crate) trait RaftModel: Send {
     /// Takes the settings that change its checks.
     fn configure(&mut self, _: &Settings) {}
 
@@ -119,7 +119,7 @@ pub trait RaftModel: Send {
 
 /// A member's Raft state around one turn of its consensus actor.
 #[derive(Clone, Copy, Debug)]
-pub struct Turn {
+pub(crate) struct Turn {
     /// The state before the turn.
     pub before: View,
     /// The state after the turn.
@@ -136,26 +136,26 @@ impl Turn {
 
     /// Whether the member advanced the commit index as the leader.
     #[must_use]
-    pub fn committed(&self) -> bool {
+    pub(crate) fn committed(&self) -> bool {
         self.led() && self.after.commit > self.before.commit
     }
 
     /// Whether the member changed to a role other than leader.
     #[must_use]
-    pub fn changed_role(&self) -> bool {
+    pub(crate) fn changed_role(&self) -> bool {
         self.before.role != self.after.role && self.after.role != RoleKind::Leader
     }
 
     /// Whether the member became leader.
     #[must_use]
-    pub fn was_elected(&self) -> bool {
+    pub(crate) fn was_elected(&self) -> bool {
         self.after.role == RoleKind::Leader && !self.led()
     }
 }
 
 /// A digest of a store's state, for comparing members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct State {
+pub(crate) struct State {
     /// The rolling hash of all effects.
     pub hash: u64,
     /// The current revision.

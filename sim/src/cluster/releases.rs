@@ -21,7 +21,7 @@ const RESTART_DELAY: Micros = 100 * MILLI;
 
 /// The release that each member runs.
 #[derive(Debug, Default)]
-pub struct Releases {
+pub(crate) struct Releases {
     /// The release of each machine's current process, and every member's time when it started.
     pub runs: BTreeMap<usize, (Release, Vec<MemberTime>)>,
     /// The release that a machine's next process must run.
@@ -31,7 +31,7 @@ pub struct Releases {
 }
 
 /// Chooses the release of a starting process.
-pub fn choose_release(cluster: &mut Cluster, member: usize) {
+pub(crate) fn choose_release(cluster: &mut Cluster, member: usize) {
     feature_levels::start(cluster, member);
     if !cluster.has_versions() {
         return;
@@ -46,19 +46,19 @@ pub fn choose_release(cluster: &mut Cluster, member: usize) {
 }
 
 /// Restarts a member with a newer release if its own is too old for the cluster version.
-pub fn exit_if_too_old(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn exit_if_too_old(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some((release, _)) = cluster.releases.runs.get(&member) else { return };
     let store = cluster.hosts[member].store();
     let Some(Err(error)) = store.map(|store| store.version().admit(*release)) else { return };
     replace_release(cluster, hooks, member, error);
 }
 
-pub fn release_of(cluster: &Cluster, member: usize) -> Release {
+pub(crate) fn release_of(cluster: &Cluster, member: usize) -> Release {
     cluster.releases.runs.get(&member).map_or(Release::FIRST, |(release, _)| *release)
 }
 
 /// Restarts a member with a release that its cluster accepts.
-pub fn replace_release(
+pub(crate) fn replace_release(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -72,7 +72,7 @@ pub fn replace_release(
 }
 
 /// Exchanges feature levels and releases after a turn of consensus.
-pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     feature_levels::after_turn(cluster, hooks, member);
     if !cluster.has_versions() {
         return;
@@ -100,7 +100,7 @@ fn report_releases(cluster: &mut Cluster, member: usize) {
 
 /// Whether the cluster version equals the oldest release that a member runs. If a listed member is
 /// retired, its next release is unknown, so the version stays as it is.
-pub fn version_is_settled(cluster: &Cluster) -> bool {
+pub(crate) fn version_is_settled(cluster: &Cluster) -> bool {
     let store = cluster.leader().and_then(|leader| cluster.hosts[leader].store());
     let Some(store) = store.filter(|_| cluster.has_versions()) else { return true };
     let listed = || store.members().iter().map(|member| index_of(NodeId(member.id)));

@@ -31,14 +31,14 @@ const CHECKS_PER_STALL: u64 = 10;
 
 /// The recipient of a response.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Owner {
+pub(crate) enum Owner {
     SlowReader(u32),
     Stream(StreamId),
 }
 
 /// The response memory of one process.
 #[derive(Debug)]
-pub struct Budget {
+pub(crate) struct Budget {
     pub limits: ResponseLimits,
     pub tickets: BTreeMap<Owner, Ticket>,
     /// When each connection last released a response.
@@ -54,7 +54,7 @@ pub struct Budget {
 }
 
 #[derive(Debug)]
-pub struct Ticket {
+pub(crate) struct Ticket {
     id: ResponseId,
     /// The bytes that the response holds or waits for.
     pub bytes: usize,
@@ -73,7 +73,7 @@ pub struct Ticket {
 
 /// What has happened to the value that a response is sending.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ValueState {
+pub(crate) struct ValueState {
     /// The bytes that it waits for.
     pub wanted: Option<usize>,
     /// The bytes that it has loaded or is loading, if they exceed a piece.
@@ -87,7 +87,7 @@ pub struct ValueState {
 }
 
 impl Owner {
-    pub fn connection(self) -> u64 {
+    pub(crate) fn connection(self) -> u64 {
         match self {
             Self::SlowReader(number) => u64::from(number) % CONNECTIONS,
             Self::Stream(stream) => CONNECTIONS + 1 + stream.0,
@@ -105,7 +105,7 @@ impl fmt::Display for Owner {
 }
 
 impl Budget {
-    pub fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         let mut limits = ResponseLimits::new(CAPACITY);
         if settings.slow_read_every > 0 {
             (limits.capacity, limits.small) = SCALED;
@@ -126,12 +126,12 @@ impl Budget {
     }
 
     /// The reserved bytes, as the member reports them.
-    pub fn reported_bytes(&self) -> usize {
+    pub(crate) fn reported_bytes(&self) -> usize {
         self.memory.reserved()
     }
 
     /// Whether another client gets memory for a small response, which it reads immediately.
-    pub fn admits_small(&mut self, bytes: usize) -> bool {
+    pub(crate) fn admits_small(&mut self, bytes: usize) -> bool {
         if self.tickets.is_empty() {
             return true;
         }
@@ -142,7 +142,7 @@ impl Budget {
     }
 
     /// Grows a reservation, or makes it wait. Call [`perform_actions`] afterwards.
-    pub fn reserve(&mut self, owner: Owner, bytes: usize, now: Micros) -> bool {
+    pub(crate) fn reserve(&mut self, owner: Owner, bytes: usize, now: Micros) -> bool {
         let Some(ticket) = self.tickets.get_mut(&owner) else { return true };
         if bytes > ticket.bytes {
             let factor = if ticket.max_bytes > self.limits.small { 2 } else { 1 };
@@ -155,7 +155,7 @@ impl Budget {
     }
 
     /// Call [`perform_actions`] afterwards.
-    pub fn shrink(&mut self, owner: Owner, bytes: usize) {
+    pub(crate) fn shrink(&mut self, owner: Owner, bytes: usize) {
         let Some(ticket) = self.tickets.get_mut(&owner) else { return };
         (ticket.bytes, ticket.max_bytes) = (ticket.bytes.min(bytes), ticket.max_bytes.min(bytes));
         ticket.is_large = ticket.bytes > self.limits.small;
@@ -164,7 +164,7 @@ impl Budget {
 
     /// From now on, a response may reserve only what it `held` and three of the smallest pieces.
     /// Call [`perform_actions`] afterwards.
-    pub fn start_stream(&mut self, owner: Owner, held: usize) {
+    pub(crate) fn start_stream(&mut self, owner: Owner, held: usize) {
         let Some(ticket) = self.tickets.get_mut(&owner) else { return };
         let bytes = held + 3 * self.limits.small / 16;
         (ticket.bytes, ticket.max_bytes) = (ticket.bytes.min(bytes), ticket.max_bytes.min(bytes));
@@ -173,14 +173,14 @@ impl Budget {
         ticket.is_large |= self.memory.large_bytes(ticket.id) > 0;
     }
 
-    pub fn next_piece(&mut self, owner: Owner, now: Micros) -> usize {
+    pub(crate) fn next_piece(&mut self, owner: Owner, now: Micros) -> usize {
         let ticket = self.tickets.get_mut(&owner).expect("it is sending");
         ticket.value.piece = self.memory.next_piece(ticket.id, Duration::from_micros(now));
         ticket.value.piece
     }
 
     /// Call [`perform_actions`] afterwards.
-    pub fn borrow_values(&mut self, owner: Owner, bytes: usize, now: Micros) -> bool {
+    pub(crate) fn borrow_values(&mut self, owner: Owner, bytes: usize, now: Micros) -> bool {
         let Ticket { id, value, .. } = self.tickets.get_mut(&owner).expect("it is sending");
         let is_granted = self.memory.borrow_values(*id, bytes, Duration::from_micros(now));
         if !is_granted {
@@ -191,12 +191,12 @@ impl Budget {
         is_granted
     }
 
-    pub fn load_kind(&self, owner: Owner) -> LoadKind {
+    pub(crate) fn load_kind(&self, owner: Owner) -> LoadKind {
         self.memory.load_kind(self.tickets[&owner].id)
     }
 
     /// Call [`perform_actions`] afterwards.
-    pub fn finish_piece(&mut self, owner: Owner, has_value: bool, now: Micros) -> bool {
+    pub(crate) fn finish_piece(&mut self, owner: Owner, has_value: bool, now: Micros) -> bool {
         let Ticket { id, value, .. } = self.tickets.get_mut(&owner).expect("it is sending");
         let may_keep = self.memory.finish_piece(*id, has_value, Duration::from_micros(now));
         if may_keep {
@@ -208,11 +208,11 @@ impl Budget {
         may_keep
     }
 
-    pub fn is_waiting(&self, owner: Owner) -> bool {
+    pub(crate) fn is_waiting(&self, owner: Owner) -> bool {
         self.tickets.get(&owner).is_some_and(|ticket| ticket.waiting.is_some())
     }
 
-    pub fn set_unread_since(&mut self, owner: Owner, since: Option<Micros>) {
+    pub(crate) fn set_unread_since(&mut self, owner: Owner, since: Option<Micros>) {
         if let Some(ticket) = self.tickets.get_mut(&owner).filter(|it| it.unread_since != since) {
             (ticket.unread_since, ticket.seen_stalled) = (since, 0);
         }
@@ -220,7 +220,7 @@ impl Budget {
 }
 
 /// Registers a response, unless it has a ticket.
-pub fn open(cluster: &mut Cluster, member: usize, owner: Owner) {
+pub(crate) fn open(cluster: &mut Cluster, member: usize, owner: Owner) {
     let Some(Budget { tickets, memory, .. }) = budget(cluster, member) else { return };
     tickets.entry(owner).or_insert_with(|| {
         let id = match owner {
@@ -242,7 +242,7 @@ pub fn open(cluster: &mut Cluster, member: usize, owner: Owner) {
 }
 
 /// Releases the memory of a response, if it has a ticket.
-pub fn close(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, owner: Owner) {
+pub(crate) fn close(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, owner: Owner) {
     let now = cluster.now;
     let Some(budget) = budget(cluster, member) else { return };
     let Some(ticket) = budget.tickets.remove(&owner) else { return };
@@ -254,14 +254,14 @@ pub fn close(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, owner: Own
 }
 
 /// Traces and checks a reservation that was just denied.
-pub fn report_wait(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, owner: Owner) {
+pub(crate) fn report_wait(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, owner: Owner) {
     cluster.log(format_args!("{} delays {owner} for memory", Name(member)));
     cluster.out.count(Counter::ResponsesDelayed);
     cluster.report(hooks.checker.on_response_wait(cluster, member, owner));
 }
 
 /// Reports to the core which clients have stalled since the last check.
-pub fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let Budget { tickets, memory, period, check_scheduled, .. } = &mut running.budget;
     let (previous, mut stalled) = (check_scheduled.take(), Vec::new());
@@ -279,7 +279,7 @@ pub fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 }
 
 /// Lets the core take values from slow readers, for those that wait.
-pub fn share_values(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn share_values(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let now = cluster.now;
     let Some(budget) = budget(cluster, member) else { return };
     budget.share_scheduled.take_if(|due| *due <= now);
@@ -310,7 +310,7 @@ fn schedule_check(cluster: &mut Cluster, member: usize) {
 }
 
 /// Resumes, unpins and cancels responses, as the core has decided.
-pub fn perform_actions(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn perform_actions(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(actions) = budget(cluster, member).map(|it| it.memory.take_actions()) else { return };
     let mut canceled = Vec::new();
     for (id, action) in actions {

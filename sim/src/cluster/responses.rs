@@ -17,7 +17,7 @@ fn with_header(cluster: &Cluster, member: usize, response: Response) -> Response
 }
 
 /// Delivers a result to the origin of its call.
-pub fn respond(
+pub(crate) fn respond(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,

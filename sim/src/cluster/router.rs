@@ -35,7 +35,7 @@ const SMALL_QUEUE: usize = 3;
 
 /// Where a call comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CallOrigin {
+pub(crate) enum CallOrigin {
     /// A client, with the number of its call.
     Client(usize, u32),
     /// A client that opens a watch stream.
@@ -76,7 +76,7 @@ pub enum CallOrigin {
 
 impl CallOrigin {
     /// Whether the member itself made the call.
-    pub fn is_own(self) -> bool {
+    pub(crate) fn is_own(self) -> bool {
         match self {
             Self::Publish | Self::Resign | Self::Compaction(_) | Self::V2Expiry => true,
             Self::Client(..)
@@ -102,7 +102,7 @@ impl CallOrigin {
     clippy::large_enum_variant,
     reason = "every call is admitted, so a box would save nothing"
 )]
-pub enum PendingCall {
+pub(crate) enum PendingCall {
     /// It has arrived, or has waited until the member was ready.
     New(CallOrigin, Call),
     /// It was admitted. The route tracks its progress.
@@ -111,7 +111,7 @@ pub enum PendingCall {
 
 impl PendingCall {
     /// Returns the origin of the call.
-    pub fn origin(&self) -> CallOrigin {
+    pub(crate) fn origin(&self) -> CallOrigin {
         match self {
             Self::New(origin, _) | Self::Admitted(origin, _) => *origin,
         }
@@ -119,7 +119,7 @@ impl PendingCall {
 }
 
 /// Returns the limits on the calls that may wait at a member.
-pub fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
+pub(crate) fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
     let rng = cluster.keyed_rng("room").of(member as u64).of(cluster.hosts[member].boots);
     let small = rng.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.small_request_queues;
     WaitLimits {
@@ -128,7 +128,7 @@ pub fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
     }
 }
 
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     // The others stay queued, so that their clients notice if a call stops the process.
     for _ in 0..running.calls.len() {
@@ -201,7 +201,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
 }
 
 /// Takes a call as far as it gets without waiting.
-pub fn advance(
+pub(crate) fn advance(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -227,14 +227,19 @@ pub fn advance(
 }
 
 /// Schedules an event for the current process of a member.
-pub fn schedule(cluster: &mut Cluster, member: usize, delay: Micros, event: ReadEvent) {
+pub(crate) fn schedule(cluster: &mut Cluster, member: usize, delay: Micros, event: ReadEvent) {
     if let Some(boot) = cluster.hosts[member].boot() {
         cluster.schedule_after(delay, Event::Read { host: member, boot, event });
     }
 }
 
 /// Continues a load or a response. They stall with the router.
-pub fn on_read_event(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: ReadEvent) {
+pub(crate) fn on_read_event(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    event: ReadEvent,
+) {
     if cluster.hosts[member].is_stalled(Actor::Router) {
         cluster.out.symptoms.note(member, Symptom::Works(Actor::Router));
         return schedule(cluster, member, values::within_faults(cluster, TICK), event);
@@ -404,7 +409,7 @@ fn submit_to_consensus(
 }
 
 /// Delivers responses from consensus or the store to the calls that await them.
-pub fn deliver_responses(
+pub(crate) fn deliver_responses(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -461,7 +466,7 @@ fn requeue(cluster: &mut Cluster, member: usize, item: PendingCall) {
 }
 
 /// Resumes a streamed range after its client has read a page.
-pub fn page_taken(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+pub(crate) fn page_taken(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
     let Some(running) = cluster.hosts[member].running() else { return };
     if let Some((origin, route)) = running.open_pages.remove(&number) {
         advance(cluster, hooks, member, origin, route);

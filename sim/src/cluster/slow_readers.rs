@@ -25,11 +25,11 @@ use crate::base::violation::{Invariant, Violation};
 
 /// The keys per step. It is small so that these requests behave like large ranges, which take many
 /// steps.
-pub const STEP_KEYS: usize = 6;
+pub(crate) const STEP_KEYS: usize = 6;
 
 /// How a client reads. When the faults end, it reads the rest at once or disconnects.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     /// It pauses after reading this many bytes.
     pub burst_bytes: usize,
     /// The length of that pause, or `None` if it never reads.
@@ -40,7 +40,7 @@ pub struct Pace {
 
 /// The slow readers of one process, by number.
 #[derive(Debug, Default)]
-pub struct SlowReaders {
+pub(crate) struct SlowReaders {
     all: BTreeMap<u32, Reader>,
 }
 
@@ -61,7 +61,7 @@ struct Reader {
 
 /// A request, and what its client has received.
 #[derive(Debug)]
-pub struct SlowRead {
+pub(crate) struct SlowRead {
     pub number: u32,
     pub request: Request,
     /// The revision and the length of the response, once it has begun.
@@ -78,14 +78,14 @@ pub struct SlowRead {
 
 /// Why a member did not complete a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Interruption {
+pub(crate) enum Interruption {
     ValuesRemoved,
     Canceled,
 }
 
 impl SlowReaders {
     /// Returns the number of unfinished responses.
-    pub fn responses(&self) -> usize {
+    pub(crate) fn responses(&self) -> usize {
         self.all.values().filter(|reader| reader.body.is_some()).count()
     }
 
@@ -99,23 +99,23 @@ impl SlowReaders {
     }
 
     /// Records that a snapshot has replaced the store that the pins belong to.
-    pub fn on_install(&mut self) {
+    pub(crate) fn on_install(&mut self) {
         self.all.values_mut().for_each(|reader| reader.read.is_unpinned = true);
     }
 
     /// Drops a partly sent value.
-    pub fn release_value(&mut self, number: u32) {
+    pub(crate) fn release_value(&mut self, number: u32) {
         self.all.get_mut(&number).expect("it has a value").values = None;
     }
 
     /// Returns the bytes of the loaded values that a reader has between two pieces.
-    pub fn kept_bytes(&self, number: u32) -> usize {
+    pub(crate) fn kept_bytes(&self, number: u32) -> usize {
         let values = self.all.get(&number).and_then(|reader| reader.values.as_ref());
         values.filter(|values| !values.is_waiting()).map_or(0, Values::memory)
     }
 
     /// Lets compaction remove a response's values. Returns whether they were pinned.
-    pub fn unpin(&mut self, number: u32) -> bool {
+    pub(crate) fn unpin(&mut self, number: u32) -> bool {
         let Some(Reader { read, body: Some((_, pin)), .. }) = self.all.get_mut(&number) else {
             return false;
         };
@@ -135,7 +135,7 @@ impl Reader {
 }
 
 /// Sends a range or a read-only transaction to a member.
-pub fn submit(cluster: &mut Cluster, member: usize, number: u32, call: Call, pace: Pace) {
+pub(crate) fn submit(cluster: &mut Cluster, member: usize, number: u32, call: Call, pace: Pace) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let read = SlowRead {
         number,
@@ -155,7 +155,13 @@ pub fn submit(cluster: &mut Cluster, member: usize, number: u32, call: Call, pac
 }
 
 /// Delays the next step of a request, so that a compaction or a snapshot can precede it.
-pub fn suspend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32, route: Route) {
+pub(crate) fn suspend(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    number: u32,
+    route: Route,
+) {
     let Some(reader) = reader(cluster, member, number) else { return };
     reader.route = Some(route);
     let (pause, owner) = (reader.pace.pause.unwrap_or(0), Owner::SlowReader(number));
@@ -168,7 +174,7 @@ pub fn suspend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: 
     response_memory::perform_actions(cluster, hooks, member);
 }
 
-pub fn resume(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+pub(crate) fn resume(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
     let Some(reader) = reader(cluster, member, number) else { return };
     if let Some(route) = reader.route.take() {
         router::advance(cluster, hooks, member, CallOrigin::SlowRead(number), route);
@@ -178,7 +184,7 @@ pub fn resume(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u
 }
 
 /// Begins a response.
-pub fn respond(
+pub(crate) fn respond(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -217,7 +223,7 @@ pub fn respond(
 }
 
 /// Starts a piece, because the client has read the previous one.
-pub fn next_piece(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+pub(crate) fn next_piece(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(reader) = running.readers.all.get_mut(&number) else { return };
     reader.piece_bytes = running.budget.next_piece(Owner::SlowReader(number), cluster.now);
@@ -226,7 +232,7 @@ pub fn next_piece(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, numbe
 }
 
 /// Sends that piece, unless its values must be loaded first.
-pub fn send(
+pub(crate) fn send(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -285,12 +291,12 @@ fn load(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32, va
 }
 
 /// Fails a response that has lost its memory.
-pub fn cancel(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+pub(crate) fn cancel(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
     interrupt(cluster, hooks, member, number, Interruption::Canceled);
 }
 
 /// Drops the response of a client that has disconnected.
-pub fn disconnect(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+pub(crate) fn disconnect(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
     if remove(cluster, hooks, member, number).is_some() {
         cluster.log(format_args!("{} drops slow reader {number}, which has left", Name(member)));
         cluster.out.count(Counter::ResponsesAbandoned);

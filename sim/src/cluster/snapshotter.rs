@@ -34,7 +34,7 @@ use crate::plan::{Actor, Moment};
 
 /// The snapshotter of one process.
 #[derive(Debug)]
-pub struct Snapshots {
+pub(crate) struct Snapshots {
     snapshotter: Snapshotter,
     /// The values for the next chunk to send.
     values: Values,
@@ -56,7 +56,7 @@ pub struct Snapshots {
 
 impl Snapshots {
     /// Whether no snapshot is being persisted or installed.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         let Self { orders, ops, persisting, install, refill, .. } = self;
         orders.is_empty()
             && ops.is_empty()
@@ -66,13 +66,13 @@ impl Snapshots {
     }
 
     /// Whether the only pending order is to persist the last chunk of a snapshot.
-    pub fn is_last_chunk_next(&self) -> bool {
+    pub(crate) fn is_last_chunk_next(&self) -> bool {
         let is_last =
             |order: &SnapshotTask| matches!(order, SnapshotTask::Write { chunk, .. } if chunk.last);
         self.orders.len() == 1 && self.orders.iter().all(is_last)
     }
 
-    pub fn new(
+    pub(crate) fn new(
         cache: Option<(Recent, u64)>,
         member: usize,
         chunk_bytes: usize,
@@ -97,27 +97,27 @@ impl Snapshots {
     }
 
     /// Returns the number of outgoing snapshots that are being captured.
-    pub fn captures(&self) -> usize {
+    pub(crate) fn captures(&self) -> usize {
         self.snapshotter.captures()
     }
 
     /// Whether it holds a complete or partial store built from a received snapshot.
-    pub fn holds_store(&self) -> bool {
+    pub(crate) fn holds_store(&self) -> bool {
         self.snapshotter.holds_store()
     }
 
-    pub fn enqueue(&mut self, orders: Vec<SnapshotTask>) {
+    pub(crate) fn enqueue(&mut self, orders: Vec<SnapshotTask>) {
         self.orders.extend(orders);
     }
 
     /// Whether the backend is being replaced.
-    pub fn is_replacing_backend(&self) -> bool {
+    pub(crate) fn is_replacing_backend(&self) -> bool {
         self.refill.is_some()
     }
 }
 
 /// Completes the current file operation, if any, and continues with the next order.
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let host = &mut cluster.hosts[member];
     let Some(boot) = host.boot() else { return Ok(()) };
     let Some(running) = host.running() else { return Ok(()) };
@@ -323,7 +323,7 @@ fn schedule_next(cluster: &mut Cluster, member: usize) {
 }
 
 /// Replaces the store by a snapshot that has arrived completely.
-pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let host = &mut cluster.hosts[member];
     let Some(running) = host.running() else { return Ok(()) };
     let Some(snapshot) = running.snapshots.install.take() else { return Ok(()) };
@@ -377,7 +377,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
 }
 
 /// Takes one step of replacing the backend.
-pub fn replace_backend_step(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn replace_backend_step(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let span = cluster.plan.settings.disk_write_latency;
     let host = &mut cluster.hosts[member];
     let Some(boot) = host.boot() else { return };

@@ -23,7 +23,7 @@ use crate::base::violation::{Invariant, Violation};
 
 /// The open streams of one process.
 #[derive(Debug, Default)]
-pub struct StreamQueues {
+pub(crate) struct StreamQueues {
     all: BTreeMap<StreamId, Queue>,
     /// Whether the hub may still have changes whose pins belong to a replaced store.
     pub has_replaced_changes: bool,
@@ -48,7 +48,7 @@ struct Queued {
 }
 
 impl StreamQueues {
-    pub fn on_install(&mut self) {
+    pub(crate) fn on_install(&mut self) {
         self.has_replaced_changes = true;
         let all = self.all.values_mut().flat_map(|queue| &mut queue.messages);
         all.for_each(|queued| queued.is_unpinned = true);
@@ -61,7 +61,7 @@ impl StreamQueues {
     }
 
     /// Lets compaction remove the values of a stream's messages. Returns whether any were pinned.
-    pub fn unpin(&mut self, stream: StreamId) -> bool {
+    pub(crate) fn unpin(&mut self, stream: StreamId) -> bool {
         let all = self.all.get_mut(&stream).into_iter().flat_map(|queue| &mut queue.messages);
         let mut was_pinned = false;
         for queued in all.filter(|queued| queued.pin.is_some()) {
@@ -72,7 +72,7 @@ impl StreamQueues {
 }
 
 /// Follows what a client does with its stream.
-pub fn on_input(cluster: &mut Cluster, member: usize, input: &WatchInput) {
+pub(crate) fn on_input(cluster: &mut Cluster, member: usize, input: &WatchInput) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let queues = &mut running.streams.all;
     let stream = if let WatchInput::Drained { stream, .. } = *input {
@@ -96,7 +96,7 @@ pub fn on_input(cluster: &mut Cluster, member: usize, input: &WatchInput) {
 }
 
 /// Queues a message of the hub, unless its stream is closed.
-pub fn push(
+pub(crate) fn push(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -114,7 +114,7 @@ pub fn push(
 }
 
 /// Sends messages until one waits for its client, for memory or for a load.
-pub fn flush(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, stream: StreamId) {
+pub(crate) fn flush(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, stream: StreamId) {
     let (owner, waits) = (Owner::Stream(stream), body::waits_for_loads(&cluster.plan.settings));
     while let Some(running) = cluster.hosts[member].running() {
         let Some(queue) = running.streams.all.get_mut(&stream) else {
@@ -169,7 +169,7 @@ fn reserve(
 }
 
 /// Continues the first message with these values. Call [`flush`] afterwards.
-pub fn load(
+pub(crate) fn load(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -224,13 +224,13 @@ fn deliver(
 }
 
 /// Closes a stream whose next message is lost, because no later one may follow the gap.
-pub fn fail(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, stream: StreamId) {
+pub(crate) fn fail(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, stream: StreamId) {
     watch_hub::send(cluster, member, WatchInput::Close(stream));
     end(cluster, hooks, member, stream, CloseReason::Stopped);
 }
 
 /// Drops the unsent messages of a stream, and informs its client.
-pub fn end(
+pub(crate) fn end(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,

@@ -26,7 +26,7 @@ use crate::env::network::streams::{Step, Written};
 const HEADER_BYTES: usize = 12;
 
 /// What the server frames on a connection.
-pub enum Frame {
+pub(crate) enum Frame {
     /// A message, and the size of its encoding.
     Message(Envelope, usize),
     Fragment {
@@ -56,7 +56,7 @@ impl Frame {
 }
 
 /// Sends a message through the channel, or past it.
-pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
+pub(crate) fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
     let peer = index_of(envelope.to);
     let route = match links::route(cluster, member, peer) {
         Route::Over(end) => Some(end),
@@ -74,7 +74,7 @@ pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usiz
 }
 
 /// Writes a frame that bypasses the channel, if there is a route.
-pub fn send_frame(cluster: &mut Cluster, member: usize, peer: usize, frame: Frame) {
+pub(crate) fn send_frame(cluster: &mut Cluster, member: usize, peer: usize, frame: Frame) {
     let now = local_time(cluster, member);
     let Some(link) = links::peer_link(cluster, member, peer) else { return };
     let Some(route) = link.route else { return };
@@ -83,7 +83,7 @@ pub fn send_frame(cluster: &mut Cluster, member: usize, peer: usize, frame: Fram
     write(cluster, spare.unwrap_or(route), frame);
 }
 
-pub fn write(cluster: &mut Cluster, end: End, frame: Frame) {
+pub(crate) fn write(cluster: &mut Cluster, end: End, frame: Frame) {
     let Cluster { streams, network, out, now, .. } = cluster;
     let connections = &network.connections;
     out.symptoms.note(connections.host(end), Symptom::SendsTo(connections.host(end.other())));
@@ -97,7 +97,7 @@ pub fn write(cluster: &mut Cluster, end: End, frame: Frame) {
 }
 
 /// Tells the channel that the route to a peer has changed.
-pub fn on_route(cluster: &mut Cluster, member: usize, peer: usize) {
+pub(crate) fn on_route(cluster: &mut Cluster, member: usize, peer: usize) {
     let process = route(cluster, member, peer).map(|end| peer_process(cluster, end));
     let Some((channel, now)) = channel(cluster, member, peer) else { return };
     match process {
@@ -108,7 +108,7 @@ pub fn on_route(cluster: &mut Cluster, member: usize, peer: usize) {
 }
 
 /// Runs before each turn of consensus that has a tick.
-pub fn tick(cluster: &mut Cluster, member: usize) {
+pub(crate) fn tick(cluster: &mut Cluster, member: usize) {
     if !cluster.plan.settings.bulk_fragments {
         return;
     }
@@ -126,20 +126,20 @@ pub fn tick(cluster: &mut Cluster, member: usize) {
 }
 
 /// Lets the retransmission timers of all stalled streams expire now.
-pub fn retransmit_now(cluster: &mut Cluster) {
+pub(crate) fn retransmit_now(cluster: &mut Cluster) {
     for end in cluster.streams.expire_timers(cluster.now) {
         cluster.schedule_at(cluster.now, Event::Stream(end));
     }
 }
 
 /// Whether a stream will still deliver a request to take over leadership.
-pub fn holds_timeout_now(cluster: &Cluster) -> bool {
+pub(crate) fn holds_timeout_now(cluster: &Cluster) -> bool {
     let mut frames = cluster.streams.frames();
     frames.any(|it| matches!(it, Frame::Message(Envelope { message: Message::TimeoutNow, .. }, _)))
 }
 
 /// Handles the next event of the stream that starts at `end`.
-pub fn on_event(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
+pub(crate) fn on_event(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let Cluster { streams, network, out, now, .. } = cluster;
     let (step, next) = streams.step(network, &mut out.counters, end, *now);
     if let Some(at) = next {
@@ -227,6 +227,6 @@ fn channel(cluster: &mut Cluster, member: usize, peer: usize) -> Option<(&mut Ch
     Some((&mut links::peer_link(cluster, member, peer)?.channel, now))
 }
 
-pub fn local_time(cluster: &Cluster, member: usize) -> Duration {
+pub(crate) fn local_time(cluster: &Cluster, member: usize) -> Duration {
     Duration::from_micros(cluster.hosts[member].clock.local(cluster.now))
 }

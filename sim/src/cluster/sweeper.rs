@@ -18,7 +18,7 @@ pub(crate) fn has_compacted_history(store: &Store) -> bool {
 }
 
 /// Wakes the sweeper if there is anything to remove or evict.
-pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
+pub(crate) fn wake_sweeper(cluster: &mut Cluster, member: usize) {
     let pause = cluster.plan.settings.compaction_sleep_interval;
     let has_work = |store: &Store| has_compacted_history(store) || store.has_to_archive();
     if cluster.hosts[member].store().is_some_and(has_work) {
@@ -27,7 +27,7 @@ pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
 }
 
 /// Hashes a part of the keyspace, if a compaction waits for that. Returns whether it did.
-pub fn hash_step(cluster: &mut Cluster, member: usize) -> bool {
+pub(crate) fn hash_step(cluster: &mut Cluster, member: usize) -> bool {
     let (settings, running) = (&cluster.plan.settings, cluster.hosts[member].running());
     let budget = (settings.compaction_batch_limit as usize).max(1);
     let running =
@@ -35,7 +35,7 @@ pub fn hash_step(cluster: &mut Cluster, member: usize) -> bool {
     running.is_some_and(|running| running.store.hash_compaction(budget))
 }
 
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let budget = (cluster.plan.settings.compaction_batch_limit as usize).max(1);
     let Some(running) = cluster.hosts[member].running() else { return };
     if running.store.has_to_archive() {

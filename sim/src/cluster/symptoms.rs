@@ -6,7 +6,7 @@ use crate::plan::Actor;
 
 /// What shows that a fault has taken effect on a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Symptom {
+pub(crate) enum Symptom {
     /// Its process runs.
     Runs,
     /// This actor has work.
@@ -25,7 +25,7 @@ pub enum Symptom {
 
 /// The symptoms that the active faults wait for.
 #[derive(Default)]
-pub struct Symptoms(RefCell<Vec<Awaited>>);
+pub(crate) struct Symptoms(RefCell<Vec<Awaited>>);
 
 struct Awaited {
     /// The fault's index in the plan.
@@ -36,18 +36,18 @@ struct Awaited {
 }
 
 impl Symptoms {
-    pub fn wait_for(&self, fault: usize, member: usize, symptom: Symptom) {
+    pub(crate) fn wait_for(&self, fault: usize, member: usize, symptom: Symptom) {
         self.0.borrow_mut().push(Awaited { fault, member, symptom, is_seen: false });
     }
 
-    pub fn note(&self, member: usize, symptom: Symptom) {
+    pub(crate) fn note(&self, member: usize, symptom: Symptom) {
         for awaited in self.0.borrow_mut().iter_mut() {
             awaited.is_seen |= awaited.member == member && awaited.symptom == symptom;
         }
     }
 
     /// Forgets a fault, and returns whether any of its symptoms occurred.
-    pub fn end(&self, fault: usize) -> bool {
+    pub(crate) fn end(&self, fault: usize) -> bool {
         let mut awaited = self.0.borrow_mut();
         let is_seen = awaited.iter().any(|it| it.fault == fault && it.is_seen);
         awaited.retain(|it| it.fault != fault);

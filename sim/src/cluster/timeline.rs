@@ -14,13 +14,13 @@ use crate::base::violation::Invariant;
 
 /// The length of each stage of a disturbance, in election timeouts. A failed leadership transfer
 /// takes one.
-pub const STAGE_TIMEOUTS: u64 = 3;
+pub(crate) const STAGE_TIMEOUTS: u64 = 3;
 /// The time during which earlier messages may still arrive.
-pub const SETTLE_TIME: Micros = 2 * SECOND;
+pub(crate) const SETTLE_TIME: Micros = 2 * SECOND;
 
 /// The progress of a run.
 #[derive(Debug, Default)]
-pub struct Timeline {
+pub(crate) struct Timeline {
     pub phase: Phase,
     /// When the cluster first became healthy after the faults.
     pub healthy_since: Option<Micros>,
@@ -48,7 +48,7 @@ pub struct Timeline {
 /// A sequence of faults of one member at a time, which clients of the other members must not
 /// notice.
 #[derive(Clone, Copy, Debug)]
-pub struct Disturbance {
+pub(crate) struct Disturbance {
     pub follower: usize,
     pub stage: Stage,
     pub until: Micros,
@@ -58,7 +58,7 @@ pub struct Disturbance {
 
 /// The stages of a disturbance. Their names appear in the trace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The follower is partitioned from the leader only.
     Unheard,
     /// Leadership is transferred to the follower. Holds its last index at that time, if it can
@@ -81,7 +81,7 @@ pub enum Stage {
 
 /// The phases of a run, each with its deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Faults are injected.
     #[default]
     Safety,
@@ -105,7 +105,7 @@ pub enum Phase {
 
 impl Phase {
     /// Returns the invariant that is violated if the phase misses its deadline.
-    pub fn invariant(self) -> Invariant {
+    pub(crate) fn invariant(self) -> Invariant {
         match self {
             Self::Lapsing(_) => Invariant::LeaseExpires,
             Self::Watching(..) => Invariant::WatchReliable,
@@ -119,7 +119,7 @@ impl Phase {
         }
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Safety => "safety",
             Self::Leader(_) => "leader",
@@ -153,7 +153,7 @@ impl fmt::Display for Phase {
 }
 
 /// Records the duration of a WAL operation, if the member is the target of a leadership transfer.
-pub fn note_transferee_disk_time(cluster: &mut Cluster, member: usize, span: Micros) {
+pub(crate) fn note_transferee_disk_time(cluster: &mut Cluster, member: usize, span: Micros) {
     let is_transferring =
         |it: &&mut Disturbance| it.follower == member && matches!(it.stage, Stage::Leading(_));
     let Some(transfer) = cluster.timeline.disturbance.as_mut().filter(is_transferring) else {
@@ -167,7 +167,7 @@ pub fn note_transferee_disk_time(cluster: &mut Cluster, member: usize, span: Mic
 
 /// Whether a member is the leader, and by time `at` had begun a leadership transfer to a
 /// partitioned follower.
-pub fn is_transferring_to_unreachable(cluster: &Cluster, member: usize, at: Micros) -> bool {
+pub(crate) fn is_transferring_to_unreachable(cluster: &Cluster, member: usize, at: Micros) -> bool {
     let began =
         |it: Disturbance| it.until - STAGE_TIMEOUTS * cluster.plan.settings.election_timeout;
     let is_transferring =
@@ -176,7 +176,7 @@ pub fn is_transferring_to_unreachable(cluster: &Cluster, member: usize, at: Micr
 }
 
 /// Whether clients write at this member because another one is disturbed.
-pub fn is_spared_by_disturbance(cluster: &Cluster, member: usize) -> bool {
+pub(crate) fn is_spared_by_disturbance(cluster: &Cluster, member: usize) -> bool {
     let spared = |it: Disturbance| it.stage != Stage::Over && it.follower != member;
     cluster.timeline.disturbance.is_some_and(spared)
         && !cluster.hosts[member].retired
@@ -184,7 +184,7 @@ pub fn is_spared_by_disturbance(cluster: &Cluster, member: usize) -> bool {
 }
 
 /// Records whether the cluster has stabilized after the faults.
-pub fn update_stability(cluster: &mut Cluster) {
+pub(crate) fn update_stability(cluster: &mut Cluster) {
     let is_over = match cluster.timeline.phase {
         Phase::Safety | Phase::Leader(_) | Phase::Pending(_) => false,
         Phase::Probing(_)
@@ -210,14 +210,14 @@ pub fn update_stability(cluster: &mut Cluster) {
 
 /// Records the start of a WAL operation. One that a fault has slowed may outlast the fault, and
 /// make a leader step down.
-pub fn note_disk_busy(cluster: &mut Cluster, member: usize, span: Micros) {
+pub(crate) fn note_disk_busy(cluster: &mut Cluster, member: usize, span: Micros) {
     if !cluster.hosts[member].slow.is_empty() {
         cluster.timeline.slow_disk_until = cluster.timeline.slow_disk_until.max(cluster.now + span);
     }
 }
 
 /// Marks the cluster as unstable, because a requested leadership transfer may change the term.
-pub fn expect_transfer(cluster: &mut Cluster) {
+pub(crate) fn expect_transfer(cluster: &mut Cluster) {
     cluster.timeline.stable_term = None;
     cluster.timeline.unstable_at = cluster.now;
 }

@@ -14,7 +14,7 @@ use crate::plan::{Fault, FaultKind};
 
 /// The state of v2 key expiry in one process.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct V2ExpiryState {
+pub(crate) struct V2ExpiryState {
     /// Whether an expiry command is in flight.
     is_pending: bool,
     /// Whether the last expiry command failed.
@@ -25,13 +25,13 @@ pub struct V2ExpiryState {
 
 impl V2ExpiryState {
     /// Forces a check on the next tick, because the earliest expiry time has changed.
-    pub const fn recheck(&mut self) {
+    pub(crate) const fn recheck(&mut self) {
         self.ticks_until_check = 0;
     }
 }
 
 /// Returns the limits of the event history that serves v2 waits.
-pub fn v2_limits(cluster: &Cluster) -> V2Limits {
+pub(crate) fn v2_limits(cluster: &Cluster) -> V2Limits {
     let settings = &cluster.plan.settings;
     V2Limits {
         events: settings.v2_history_events as usize,
@@ -40,12 +40,12 @@ pub fn v2_limits(cluster: &Cluster) -> V2Limits {
 }
 
 /// The clock of a member, in milliseconds.
-pub fn v2_clock(cluster: &Cluster, member: usize) -> i64 {
+pub(crate) fn v2_clock(cluster: &Cluster, member: usize) -> i64 {
     (cluster.hosts[member].clock.local(cluster.now) / MILLI).cast_signed()
 }
 
 /// Advances the expiry timer. The leader proposes to expire the keys that are due.
-pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
+pub(crate) fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     if !cluster.plan.settings.v2_requests {
         return;
     }
@@ -72,7 +72,7 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
 
 /// Whether a member is the leader and still has expired keys. Plans with clock jumps are exempt,
 /// because a jump can delay expiry.
-pub fn has_overdue_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
+pub(crate) fn has_overdue_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
     let is_clock_jump = |fault: &Fault| matches!(fault.what, FaultKind::Jump(..));
     let now = v2_clock(cluster, member);
     let leads = cluster.leader() == Some(member) && !cluster.plan.faults.iter().any(is_clock_jump);
@@ -81,7 +81,7 @@ pub fn has_overdue_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
 }
 
 /// Handles the result of an expiry command.
-pub fn on_response(cluster: &mut Cluster, member: usize, is_lost: bool) {
+pub(crate) fn on_response(cluster: &mut Cluster, member: usize, is_lost: bool) {
     if let Some(running) = cluster.hosts[member].running() {
         running.v2_expiry = V2ExpiryState { is_pending: false, is_lost, ticks_until_check: 0 };
     }

@@ -21,13 +21,13 @@ const UNLIMITED: u64 = u32::MAX as u64;
 
 /// The slow loads that are not queued (`loader.rs`). They finish at later ticks, in any order.
 #[derive(Debug, Default)]
-pub struct SlowLoads {
+pub(crate) struct SlowLoads {
     pub calls: Vec<(CallOrigin, Route)>,
     pub hub: Option<Values>,
 }
 
 impl SlowLoads {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.calls.len() + usize::from(self.hub.is_some())
     }
 }
@@ -44,14 +44,14 @@ fn limit(cluster: &Cluster, member: usize, limit: Limit, name: &str, all: &[u64]
 }
 
 /// Returns the limits on recent history and on all values.
-pub fn cache(cluster: &Cluster, member: usize) -> Option<(Recent, u64)> {
+pub(crate) fn cache(cluster: &Cluster, member: usize) -> Option<(Recent, u64)> {
     let settings = &cluster.plan.settings;
     let bytes = limit(cluster, member, settings.value_cache_bytes, "cache", &[0, 0, 60, 300, 4000]);
     History::recent(settings.recent_changes).zip(bytes)
 }
 
 /// Gives a new store its backend and its cache.
-pub fn attach(cluster: &Cluster, member: usize, store: &mut Store) -> Arc<History> {
+pub(crate) fn attach(cluster: &Cluster, member: usize, store: &mut Store) -> Arc<History> {
     if let Some((_, bytes)) = cache(cluster, member) {
         store.limit_cache(bytes);
     }
@@ -59,25 +59,25 @@ pub fn attach(cluster: &Cluster, member: usize, store: &mut Store) -> Arc<Histor
 }
 
 /// Returns the values of a new operation.
-pub fn new(cluster: &Cluster) -> Values {
+pub(crate) fn new(cluster: &Cluster) -> Values {
     if cluster.plan.settings.value_cache { Values::deferred() } else { Values::default() }
 }
 
 /// Returns the bytes that a range loads before it responds.
-pub fn eager_bytes(cluster: &Cluster, member: usize) -> Option<u64> {
+pub(crate) fn eager_bytes(cluster: &Cluster, member: usize) -> Option<u64> {
     let bytes = cluster.plan.settings.eager_response_bytes;
     limit(cluster, member, bytes, "eager bytes", &[0, 100, UNLIMITED, UNLIMITED])
 }
 
 /// Returns the values of a new call.
-pub fn of_call(cluster: &Cluster, member: usize) -> Values {
+pub(crate) fn of_call(cluster: &Cluster, member: usize) -> Values {
     match eager_bytes(cluster, member) {
         Some(bytes) => Values::deferred().streaming_after(bytes.min(UNLIMITED) as u32),
         None => Values::default(),
     }
 }
 
-pub fn applier(cluster: &Cluster, member: usize) -> Applier {
+pub(crate) fn applier(cluster: &Cluster, member: usize) -> Applier {
     let mut applier = Applier::new(new(cluster));
     let keys = cluster.plan.settings.apply_step_keys;
     applier.budget = limit(cluster, member, keys, "apply step", &[1, 2, 5, 1000])
@@ -87,21 +87,21 @@ pub fn applier(cluster: &Cluster, member: usize) -> Applier {
 }
 
 /// Returns the bytes of cached values that a response or the events of an entry hold.
-pub fn inline_bytes(cluster: &Cluster, member: usize) -> usize {
+pub(crate) fn inline_bytes(cluster: &Cluster, member: usize) -> usize {
     let bytes = cluster.plan.settings.inline_value_bytes;
     limit(cluster, member, bytes, "event bytes", &[1, 150, UNLIMITED])
         .map_or(usize::MAX, |bytes| bytes as usize)
 }
 
 /// Whether a step or load that starts now is slow. Slowness is a fault, and ends with the others.
-pub fn is_slow(cluster: &Cluster, member: usize) -> bool {
+pub(crate) fn is_slow(cluster: &Cluster, member: usize) -> bool {
     cluster.timeline.phase == Phase::Safety
         && cluster.plan.settings.slow_loads
         && cluster.keyed_rng("slow load").of(member as u64).of(cluster.now).below(8) == 0
 }
 
 /// Returns the time until the next step of an unfinished entry.
-pub fn step_pause(cluster: &Cluster, member: usize) -> Micros {
+pub(crate) fn step_pause(cluster: &Cluster, member: usize) -> Micros {
     let span = || 100 << cluster.keyed_rng("step pause").of(cluster.now).below(9);
     let delay = match cluster.plan.settings.apply_step_delay {
         0 => 1,
@@ -111,19 +111,19 @@ pub fn step_pause(cluster: &Cluster, member: usize) -> Micros {
 }
 
 /// Whether the leader has truncated entries that a member lacks.
-pub fn needs_snapshot(cluster: &Cluster, member: usize) -> bool {
+pub(crate) fn needs_snapshot(cluster: &Cluster, member: usize) -> bool {
     let leader = cluster.leader().and_then(|leader| cluster.hosts[leader].view());
     let views = cluster.hosts[member].view().zip(leader);
     views.is_some_and(|(own, leader)| own.last.index < leader.base.index)
 }
 
 /// Shortens a delay so that it ends with the faults.
-pub fn within_faults(cluster: &Cluster, delay: Micros) -> Micros {
+pub(crate) fn within_faults(cluster: &Cluster, delay: Micros) -> Micros {
     delay.min(cluster.plan.settings.duration.saturating_sub(cluster.now)).max(1)
 }
 
 /// Finishes some of the slow loads.
-pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if cluster.hosts[member].as_running().is_none_or(|running| running.loads.len() == 0) {
         return;
     }
@@ -154,7 +154,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 }
 
 /// Loads and caches the values of a call, and returns the call to the router's queue.
-pub fn load_for_call(
+pub(crate) fn load_for_call(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,

@@ -43,7 +43,7 @@ impl std::fmt::Display for OpSummary<'_> {
 
 /// Completes the current file operation. After the last one, confirms the writes and plans the next
 /// batch.
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let host = &mut cluster.hosts[member];
     let Some(process) = &mut host.process else { return Ok(()) };
     let boot = process.boot;
@@ -98,7 +98,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
 }
 
 /// Begins the next operation, if there is one. It takes some time.
-pub fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.report(hooks.checker.on_wal_progress(cluster, member));
     let host = &cluster.hosts[member];
     let Some(Process { ops, .. }) = &host.process else { return };
@@ -111,7 +111,7 @@ pub fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 
 /// Reschedules the current operation after a slow-disk fault ends, with the latency that now
 /// applies.
-pub fn reschedule(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn reschedule(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(process) =
         cluster.hosts[member].process.as_mut().filter(|process| !process.ops.is_empty())
     else {
@@ -181,7 +181,7 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
 }
 
 /// Returns the random duration of an operation, scaled by any slow-disk fault.
-pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Micros {
+pub(crate) fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Micros {
     let (host, settings) = (&cluster.hosts[member], &cluster.plan.settings);
     let rng = cluster.keyed_rng("latency").of(member as u64).of(host.boots);
     let last_offset = host.process.as_ref().map_or(0, |process| process.last_write_offset);

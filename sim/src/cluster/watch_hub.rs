@@ -28,7 +28,7 @@ const UNREAD_REQUESTS: usize = 1000;
 
 /// The hub actor's state.
 #[derive(Debug)]
-pub struct HubActor {
+pub(crate) struct HubActor {
     watching: WatchActor,
     inbox: VecDeque<WatchInput>,
     /// Taken out of the inbox, and not handled yet.
@@ -83,7 +83,7 @@ impl StoreAccess for MeteredStore<'_> {
 
 impl HubActor {
     /// A hub without watchers, for a store at this revision.
-    pub fn new(
+    pub(crate) fn new(
         (settings, turn): (Settings, u64),
         backlog: Backlog,
         revision: i64,
@@ -114,12 +114,12 @@ impl HubActor {
     }
 
     /// Whether a watcher is catching up.
-    pub fn has_unsynced(&self) -> bool {
+    pub(crate) fn has_unsynced(&self) -> bool {
         self.watching.hub().counts().slow > 0
     }
 
     /// The inputs that it has not handled yet.
-    pub fn queued(&self) -> impl Iterator<Item = &WatchInput> {
+    pub(crate) fn queued(&self) -> impl Iterator<Item = &WatchInput> {
         self.inputs.iter().chain(&self.inbox)
     }
 
@@ -140,7 +140,7 @@ impl HubActor {
     }
 }
 
-pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
+pub(crate) fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
     let settings = &cluster.plan.settings;
     Settings {
         cluster: CLUSTER,
@@ -160,12 +160,12 @@ pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
 }
 
 /// An empty backlog, with the limit of the plan.
-pub fn backlog(cluster: &Cluster) -> Backlog {
+pub(crate) fn backlog(cluster: &Cluster) -> Backlog {
     Backlog::new(cluster.plan.settings.watch_backlog_bytes as usize)
 }
 
 /// Passes the applier's changes to the hub, unless its backlog is closed.
-pub fn publish(
+pub(crate) fn publish(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -190,14 +190,14 @@ pub fn publish(
 }
 
 /// Makes the hub resynchronize with the store, after changes that could not be published.
-pub fn reopen_hub(cluster: &mut Cluster, member: usize) {
+pub(crate) fn reopen_hub(cluster: &mut Cluster, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     running.hub.backlog.close();
     cluster.wake(member, Actor::Hub);
 }
 
 /// Puts an input into the inbox of the hub.
-pub fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
+pub(crate) fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
     stream_queues::on_input(cluster, member, &input);
     let Some(running) = cluster.hosts[member].running() else { return };
     if !matches!(input, WatchInput::Drained { .. }) {
@@ -209,7 +209,7 @@ pub fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
 }
 
 /// Advances the hub's clock, and notifies it of a change of term or leader availability.
-pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
+pub(crate) fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
     let leader = (view.term, view.leader.is_some() && !running.disks.hides_leader());
@@ -240,7 +240,11 @@ fn wake_hub(cluster: &mut Cluster, member: usize) {
 }
 
 /// Loads the values that the next chunk of history needs.
-pub fn load(cluster: &mut Cluster, member: usize, mut values: Values) -> Result<(), ReadError> {
+pub(crate) fn load(
+    cluster: &mut Cluster,
+    member: usize,
+    mut values: Values,
+) -> Result<(), ReadError> {
     backend_reads::load(cluster, member, "watchers", &mut values)?;
     if let Some(running) = cluster.hosts[member].running() {
         running.hub.watching.loaded(values);
@@ -248,7 +252,7 @@ pub fn load(cluster: &mut Cluster, member: usize, mut values: Values) -> Result<
     Ok(())
 }
 
-pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     running.hub.prepare();
     let mut inputs = std::mem::take(&mut running.hub.inputs);

@@ -21,7 +21,7 @@ use crate::env::backend::DurableStore;
 
 /// The backend rows of one store, and the revision up to which they are complete.
 #[derive(Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     /// Whether its store reads it at all.
     is_read: bool,
     rows: Mutex<DurableStore>,
@@ -39,7 +39,7 @@ pub struct History {
 pub(crate) struct MemorySpill(Mutex<BTreeMap<Revision, Bytes>>);
 
 impl MemorySpill {
-    pub fn records(&self) -> MutexGuard<'_, BTreeMap<Revision, Bytes>> {
+    pub(crate) fn records(&self) -> MutexGuard<'_, BTreeMap<Revision, Bytes>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -61,7 +61,7 @@ impl SpillFile for MemorySpill {
 
 /// An injected error that stops a member.
 #[derive(Clone, Copy, Debug)]
-pub enum ReadError {
+pub(crate) enum ReadError {
     Io,
     Corrupted(Revision),
 }
@@ -78,7 +78,7 @@ impl fmt::Display for ReadError {
 impl History {
     /// Attaches an empty archive to `store`. The last `recent` changes stay in memory, or all if it
     /// is 0.
-    pub fn of(store: &mut Store, recent: u64) -> Arc<Self> {
+    pub(crate) fn of(store: &mut Store, recent: u64) -> Arc<Self> {
         let history = Arc::new(Self { is_read: recent > 0, ..Self::default() });
         if let Some(recent) = Self::recent(recent) {
             store.archive_in(Arc::clone(&history) as Arc<dyn Archive>, recent);
@@ -88,12 +88,12 @@ impl History {
 
     /// Converts a number of changes into a limit on in-memory history. Returns `None` (no limit)
     /// for 0.
-    pub fn recent(changes: u64) -> Option<Recent> {
+    pub(crate) fn recent(changes: u64) -> Option<Recent> {
         (changes > 0).then_some(Recent { changes, bytes: u64::MAX })
     }
 
     /// Copies the rows of a backend that is complete up to `revision`.
-    pub fn fill(&self, backend: &DurableStore, revision: i64) {
+    pub(crate) fn fill(&self, backend: &DurableStore, revision: i64) {
         if self.is_read {
             let mut rows = self.rows();
             rows.clone_from(backend);
@@ -143,7 +143,7 @@ impl History {
     }
 
     /// Adds a batch that was written to the backend.
-    pub fn write(&self, batch: &Batch) {
+    pub(crate) fn write(&self, batch: &Batch) {
         if !self.is_read {
             return;
         }
@@ -154,7 +154,7 @@ impl History {
     }
 
     /// Returns the number of reads since the last call.
-    pub fn take_reads(&self) -> u64 {
+    pub(crate) fn take_reads(&self) -> u64 {
         self.reads.swap(0, Ordering::Relaxed)
     }
 

@@ -30,7 +30,7 @@ const IN_JOURNAL_PPM: u32 = 500_000;
 
 /// A simulated backend.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct DurableStore {
+pub(crate) struct DurableStore {
     base: Arc<BTreeMap<Bytes, Bytes>>,
     unsynced: VecDeque<Change>,
 }
@@ -44,17 +44,17 @@ enum Change {
 
 impl DurableStore {
     /// Writes a batch, which is not durable yet.
-    pub fn write(&mut self, rows: Vec<Row>) {
+    pub(crate) fn write(&mut self, rows: Vec<Row>) {
         self.unsynced.push_back(Change::Rows(rows));
     }
 
     /// Removes all rows. The removal is not durable until the next sync.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.unsynced.push_back(Change::Clear);
     }
 
     /// Makes everything that was written durable.
-    pub fn sync(&mut self) {
+    pub(crate) fn sync(&mut self) {
         if !self.unsynced.is_empty() {
             let base = Arc::make_mut(&mut self.base);
             self.unsynced.drain(..).for_each(|change| change.apply(base));
@@ -62,7 +62,7 @@ impl DurableStore {
     }
 
     /// Simulates a process kill or a power loss. Returns the number of lost batches.
-    pub fn crash(&mut self, rng: KeyedRng, power_loss: bool) -> usize {
+    pub(crate) fn crash(&mut self, rng: KeyedRng, power_loss: bool) -> usize {
         let max_lost = if power_loss { self.unsynced.len() as u64 } else { MAX_BUFFERED_BATCHES };
         let lost_count =
             rng.named("batches").below(max_lost + 1).min(self.unsynced.len() as u64) as usize;
@@ -76,18 +76,18 @@ impl DurableStore {
     }
 
     /// Returns the synced rows, in key order.
-    pub fn synced(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+    pub(crate) fn synced(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.base.iter()
     }
 
     /// Returns the synced rows from `key` onward.
-    pub fn synced_from(&self, key: Bytes) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+    pub(crate) fn synced_from(&self, key: Bytes) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.base.range(key..)
     }
 
     /// The value of a row, if there is one.
     #[must_use]
-    pub fn get(&self, key: &[u8]) -> Option<&Bytes> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&Bytes> {
         for change in self.unsynced.iter().rev() {
             match change {
                 Change::Clear => return None,
@@ -103,7 +103,7 @@ impl DurableStore {
 
     /// All rows, in the order of their keys.
     #[must_use]
-    pub fn rows(&self) -> BTreeMap<&Bytes, &Bytes> {
+    pub(crate) fn rows(&self) -> BTreeMap<&Bytes, &Bytes> {
         let mut rows = self.base.iter().collect();
         self.unsynced.iter().for_each(|change| change.overlay(&mut rows));
         rows

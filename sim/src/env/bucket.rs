@@ -13,9 +13,9 @@ use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND};
 
 /// The time after which a request without a response fails.
-pub const TIMEOUT: Micros = 500 * MILLI;
+pub(crate) const TIMEOUT: Micros = 500 * MILLI;
 /// How long after its failure, or its process's exit, a request can still take effect.
-pub const MAX_LATENESS: Micros = 100 * MILLI;
+pub(crate) const MAX_LATENESS: Micros = 100 * MILLI;
 /// How long a condition or the offset of a clock lasts.
 const PERIOD: Micros = 900 * MILLI;
 const MAX_OFFSET: Micros = 10 * SECOND;
@@ -26,12 +26,12 @@ const EPOCH: Micros = 1_800_000_000 * SECOND;
 pub struct Bucket(pub BTreeMap<String, (Bytes, u64)>);
 
 /// Returns the ID of the generation that an object belongs to.
-pub fn generation_of(name: &str) -> &str {
+pub(crate) fn generation_of(name: &str) -> &str {
     name.split('/').nth(1).unwrap_or_default()
 }
 
 /// Returns the index of the last entry in an object.
-pub fn last_index(name: &str) -> Option<u64> {
+pub(crate) fn last_index(name: &str) -> Option<u64> {
     u64::from_str_radix(name.rsplit('-').nth(4)?, 16).ok()
 }
 
@@ -67,18 +67,18 @@ impl Source for &Bucket {
 
 /// What happens to one request, as delays from its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Course {
+pub(crate) struct Course {
     pub effect: Option<Micros>,
     pub response: Micros,
     pub succeeds: bool,
 }
 
 impl Course {
-    pub const INSTANT: Self = Self { effect: Some(0), response: 0, succeeds: true };
-    pub const REJECTED: Self = Self { effect: None, response: 0, succeeds: false };
+    pub(crate) const INSTANT: Self = Self { effect: Some(0), response: 0, succeeds: true };
+    pub(crate) const REJECTED: Self = Self { effect: None, response: 0, succeeds: false };
 
     /// Draws the course of a request on `connection`.
-    pub fn draw(connection: KeyedRng, now: Micros, request: u64) -> Self {
+    pub(crate) fn draw(connection: KeyedRng, now: Micros, request: u64) -> Self {
         let rng = connection.named("request").of(request);
         let latency = 1 + rng.below(60 * MILLI);
         let slow = Self { effect: Some(latency / 2), response: latency, succeeds: true };
@@ -97,7 +97,7 @@ impl Course {
     }
 
     /// Also draws long outages, slow links, and single requests that hang on a good connection.
-    pub fn draw_severe(connection: KeyedRng, now: Micros, request: u64) -> Self {
+    pub(crate) fn draw_severe(connection: KeyedRng, now: Micros, request: u64) -> Self {
         let rng = connection.named("severe").of(request);
         match connection.named("condition").of(now / (2 * PERIOD)).below(8) {
             0 | 1 => Self::REJECTED,
@@ -114,7 +114,7 @@ impl Course {
     }
 
     /// Returns the course of this request if it is canceled after `timeout`.
-    pub fn canceled_after(self, timeout: Micros) -> Self {
+    pub(crate) fn canceled_after(self, timeout: Micros) -> Self {
         if self.response <= timeout {
             return self;
         }
@@ -124,7 +124,7 @@ impl Course {
 }
 
 /// Reads a wall clock, in Unix milliseconds. With `jumps`, it is often seconds ahead or behind.
-pub fn wall_clock(now: Micros, jumps: Option<KeyedRng>) -> u64 {
+pub(crate) fn wall_clock(now: Micros, jumps: Option<KeyedRng>) -> u64 {
     let wrong = jumps.map(|rng| rng.of(now / PERIOD)).filter(|rng| rng.below(3) == 0);
     let offset = wrong.map_or(MAX_OFFSET, |rng| rng.named("offset").below(2 * MAX_OFFSET));
     (EPOCH + now + offset - MAX_OFFSET) / MILLI

@@ -15,7 +15,7 @@ use crate::base::time::{FROZEN, Micros, SECOND, TICK};
 
 /// `local = base_local + (time - base_time) * (1 + ppm / 10^6)`.
 #[derive(Clone, Copy, Debug)]
-pub struct SkewClock {
+pub(crate) struct SkewClock {
     base_time: Micros,
     base_local: Micros,
     ppm: i64,
@@ -30,7 +30,7 @@ impl Default for SkewClock {
 impl SkewClock {
     /// Returns the local time at a virtual time.
     #[must_use]
-    pub fn local(&self, time: Micros) -> Micros {
+    pub(crate) fn local(&self, time: Micros) -> Micros {
         // This would overflow only after weeks, and a run lasts minutes.
         let moved = time.saturating_sub(self.base_time) * (1_000_000 + self.ppm) as u64 / 1_000_000;
         self.base_local + moved
@@ -39,20 +39,20 @@ impl SkewClock {
     /// Returns the first virtual time at which the clock reaches `local`, or `None` if it is
     /// stopped.
     #[must_use]
-    pub fn time(&self, local: Micros) -> Option<Micros> {
+    pub(crate) fn time(&self, local: Micros) -> Option<Micros> {
         let Some(ahead) = local.checked_sub(self.base_local) else { return Some(self.base_time) };
         let rate = Some((1_000_000 + self.ppm) as u64).filter(|rate| *rate > 0)?;
         Some(self.base_time + (ahead * 1_000_000).div_ceil(rate))
     }
 
     /// Moves the clock by `by` microseconds.
-    pub fn jump(&mut self, time: Micros, by: i64) {
+    pub(crate) fn jump(&mut self, time: Micros, by: i64) {
         self.base_local = self.local(time).saturating_add_signed(by);
         self.base_time = time;
     }
 
     /// Sets the drift from `time` onward, in parts per million.
-    pub fn set_rate(&mut self, time: Micros, ppm: i64) {
+    pub(crate) fn set_rate(&mut self, time: Micros, ppm: i64) {
         assert!(ppm >= FROZEN, "a clock does not run backwards: {ppm} ppm");
         self.jump(time, 0);
         self.ppm = ppm;
@@ -61,19 +61,19 @@ impl SkewClock {
 
 /// Counts the whole ticks that a clock has moved, as a driver does.
 #[derive(Clone, Copy, Debug)]
-pub struct Ticker {
+pub(crate) struct Ticker {
     counted: Micros,
 }
 
 impl Ticker {
     /// Starts counting at `local`.
     #[must_use]
-    pub fn new(local: Micros) -> Self {
+    pub(crate) fn new(local: Micros) -> Self {
         Self { counted: local }
     }
 
     /// Returns the whole ticks since the last call.
-    pub fn elapsed(&mut self, local: Micros) -> u64 {
+    pub(crate) fn elapsed(&mut self, local: Micros) -> u64 {
         self.follow_jump_back(local);
         let ticks = (local - self.counted) / TICK;
         self.counted += ticks * TICK;
@@ -81,7 +81,7 @@ impl Ticker {
     }
 
     /// Returns the local time of the next tick, given the current local time.
-    pub fn next(&mut self, local: Micros) -> Micros {
+    pub(crate) fn next(&mut self, local: Micros) -> Micros {
         self.follow_jump_back(local);
         self.counted + TICK
     }

@@ -17,7 +17,7 @@ use crate::env::disk::Disk;
 
 /// The contents of a data directory.
 #[derive(Clone, Debug, Default)]
-pub struct DataDirectory {
+pub(crate) struct DataDirectory {
     /// The WAL.
     pub log: Disk,
     /// Received snapshots.
@@ -36,14 +36,14 @@ pub struct DataDirectory {
 }
 
 /// A data directory, with the memory limits for loading its keyspace.
-pub struct DirectoryReader<'a> {
+pub(crate) struct DirectoryReader<'a> {
     pub data: &'a DataDirectory,
     pub recent: Option<Recent>,
     pub cache: Option<(Recent, u64)>,
 }
 
 impl DataDirectory {
-    pub fn disk_mut(&mut self, area: Area) -> &mut Disk {
+    pub(crate) fn disk_mut(&mut self, area: Area) -> &mut Disk {
         match area {
             Area::Member => &mut self.identity,
             Area::Wal => &mut self.log,
@@ -52,7 +52,7 @@ impl DataDirectory {
     }
 
     /// Executes a startup step.
-    pub fn execute(&mut self, operation: Operation) {
+    pub(crate) fn execute(&mut self, operation: Operation) {
         match operation {
             Operation::Wal(op) => self.log.execute(&op),
             Operation::File(area, op) => self.disk_mut(area).execute(&op),
@@ -69,7 +69,7 @@ impl DataDirectory {
     }
 
     /// The steps that replace the backend with a received snapshot.
-    pub fn refill_steps(
+    pub(crate) fn refill_steps(
         &self,
         cluster: ClusterId,
         snapshot: LogId,
@@ -83,7 +83,7 @@ impl DataDirectory {
         Ok(steps)
     }
 
-    pub fn refill_step(&mut self, step: RefillStep) {
+    pub(crate) fn refill_step(&mut self, step: RefillStep) {
         match step {
             RefillStep::Write(rows) => self.store.write(rows),
             RefillStep::Clear => self.store.clear(),
@@ -92,18 +92,18 @@ impl DataDirectory {
     }
 
     /// The last entry that is synced in the backend.
-    pub fn synced_position(&self) -> LogId {
+    pub(crate) fn synced_position(&self) -> LogId {
         let position = self.store.synced().find(|(key, _)| **key == position_key());
         position.and_then(|(_, value)| position_of(value).ok()).unwrap_or_default()
     }
 
     /// The last entry that was written to the backend.
-    pub fn stored(&self) -> LogId {
+    pub(crate) fn stored(&self) -> LogId {
         let position = self.store.get(&position_key());
         position.and_then(|value| position_of(value).ok()).unwrap_or_default()
     }
 
-    pub fn snapshot_file(&self, snapshot: LogId) -> Bytes {
+    pub(crate) fn snapshot_file(&self, snapshot: LogId) -> Bytes {
         let Ok(file) = self.snapshots.read(&file_name(snapshot));
         file
     }

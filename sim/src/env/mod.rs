@@ -1,9 +1,9 @@
 //! Models of a member's environment: the network, disks, clocks and the backend.
 
-pub mod archive;
-pub mod backend;
+pub(crate) mod archive;
+pub(crate) mod backend;
 pub(crate) mod bucket;
-pub mod clock;
-pub mod data_directory;
-pub mod disk;
-pub mod network;
+pub(crate) mod clock;
+pub(crate) mod data_directory;
+pub(crate) mod disk;
+pub(crate) mod network;

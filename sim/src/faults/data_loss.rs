@@ -21,7 +21,13 @@ const PROMISED_FILE: &str = "promised.wal";
 
 /// Kills a member, and flips a bit in one of its files or deletes its WAL, unless too many members
 /// have already lost data.
-pub fn corrupt(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files, fault: u32) {
+pub(crate) fn corrupt(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    files: Files,
+    fault: u32,
+) {
     let is_new = files == Files::WholeWal && !admission::has_joined(cluster, member);
     if is_spared(cluster, member) || !cluster.hosts[member].wal_initialized || is_new {
         return cluster.log(format_args!("{} is spared", Name(member)));
@@ -68,7 +74,7 @@ fn is_spared(cluster: &Cluster, member: usize) -> bool {
 /// Kills a member and deletes its data directory. This is skipped until every initial member has
 /// voted or followed a leader. Otherwise such members could unknowingly bootstrap the cluster
 /// again, together with the wiped one.
-pub fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let initial_count = cluster.plan.settings.members as usize;
     let all_promised = (0..initial_count).all(|member| cluster.raft_model.has_promised(member));
     if is_spared(cluster, member) || !all_promised || would_bootstrap_again(cluster, member) {
@@ -91,7 +97,7 @@ fn would_bootstrap_again(cluster: &Cluster, member: usize) -> bool {
 
 /// Kills a member, copies its data directory and restarts it. The sole voter of a cluster that may
 /// grow is not copied: with that copy it would become leader before any peer could reject it.
-pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     process::crash(cluster, hooks, member, false);
     let alone = cluster.may_reconfigure && cluster.raft_model.has_one_voter();
     let host = &mut cluster.hosts[member];
@@ -105,7 +111,7 @@ pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 /// Kills a member and restores the copy of its data directory. This is skipped unless every peer
 /// has seen a later start of the member, because a peer that has not could mistake the copy for the
 /// current state.
-pub fn restore_stale_copy(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn restore_stale_copy(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(copy) = cluster.hosts[member].copy.take() else { return };
     // A copy taken before the WAL was initialized is equivalent to an empty directory.
     if !cluster.hosts[member].copy_has_wal {
@@ -131,7 +137,7 @@ pub fn restore_stale_copy(cluster: &mut Cluster, hooks: &mut Hooks, member: usiz
     cluster.schedule_after(MILLI, Event::Start { host: member });
 }
 
-pub fn replace_directory(cluster: &mut Cluster, member: usize, by: DataDirectory) {
+pub(crate) fn replace_directory(cluster: &mut Cluster, member: usize, by: DataDirectory) {
     cluster.introduced.retain(|(by, _), _| *by != member); // It forgets its peers' starts.
     let host = &mut cluster.hosts[member];
     host.data = by;
@@ -162,7 +168,7 @@ fn can_replace_backends(cluster: &Cluster, member: usize) -> bool {
 }
 
 /// Kills a member and deletes its backend, unless the cluster could not recover from that.
-pub fn lose_backend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn lose_backend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let can_recover = !is_spared(cluster, member)
         || (cluster.plan.settings.lose_any_backend && can_replace_backends(cluster, member));
     if !can_recover || !cluster.hosts[member].wal_initialized {

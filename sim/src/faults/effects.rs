@@ -11,7 +11,7 @@ use crate::plan::{Actor, FaultKind, Files, InFlight, MemberOp};
 
 /// Why a fault had no effect.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum NoEffect {
+pub(crate) enum NoEffect {
     NotTriggered,
     NoTarget,
     Neutral,
@@ -34,7 +34,7 @@ pub enum NoEffect {
 
 /// What is known about each fault that has begun, by its index in the plan.
 #[derive(Debug, Default)]
-pub struct Effects {
+pub(crate) struct Effects {
     reasons: Vec<Option<NoEffect>>,
     /// The membership changes that no member has applied, each with its target.
     changes: Vec<(usize, MemberOp, usize)>,
@@ -141,7 +141,7 @@ impl Effects {
     }
 
     /// Returns why each fault of the plan had no effect, or `None` if it had one.
-    pub fn close(mut self, cluster: &Cluster) -> Vec<Option<NoEffect>> {
+    pub(crate) fn close(mut self, cluster: &Cluster) -> Vec<Option<NoEffect>> {
         self.check_changes(cluster);
         self.reasons.resize(cluster.plan.faults.len(), Some(NoEffect::NotTriggered));
         self.reasons
@@ -149,7 +149,7 @@ impl Effects {
 }
 
 /// Counts the effects that occur at the instant when a fault begins or ends.
-pub fn immediate(cluster: &Cluster) -> u64 {
+pub(crate) fn immediate(cluster: &Cluster) -> u64 {
     let counters = [
         Counter::WalsLost,
         Counter::BitsFlipped,

@@ -5,8 +5,8 @@
 //! a write and its fsync.
 
 mod data_loss;
-pub mod effects;
-pub mod partitions;
+pub(crate) mod effects;
+pub(crate) mod partitions;
 mod quorum_guard;
 mod reconfiguration;
 
@@ -32,7 +32,7 @@ impl Injector for Faults {
 
 /// The faults of a run, by their index in the plan.
 #[derive(Debug)]
-pub struct Faults {
+pub(crate) struct Faults {
     /// The faults that wait for a moment, each with the number of occurrences so far.
     waiting: Vec<(usize, u32)>,
     active: Vec<Active>,
@@ -55,7 +55,7 @@ struct Active {
 
 impl Faults {
     /// Takes over the choice of followers, so that the rest of the run sees only plain faults.
-    pub fn new(plan: &mut Plan) -> Self {
+    pub(crate) fn new(plan: &mut Plan) -> Self {
         let written = plan.faults.clone();
         plan.faults.iter_mut().for_each(|fault| fault.what = fault.what.action().clone());
         let aimed = |(index, fault): (usize, &Fault)| match fault.when {
@@ -72,7 +72,7 @@ impl Faults {
     }
 
     /// Reports a moment of a member, and begins the faults that have waited for it.
-    pub fn trigger(
+    pub(crate) fn trigger(
         &mut self,
         cluster: &mut Cluster,
         hooks: &mut Hooks,
@@ -107,7 +107,7 @@ impl Faults {
     }
 
     /// Begins a fault. If a moment triggered it, `it` is the member that reached the moment.
-    pub fn begin_fault(
+    pub(crate) fn begin_fault(
         &mut self,
         cluster: &mut Cluster,
         hooks: &mut Hooks,
@@ -142,7 +142,7 @@ impl Faults {
     }
 
     /// Ends a fault.
-    pub fn end_fault(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, index: usize) {
+    pub(crate) fn end_fault(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, index: usize) {
         let Some(found) = self.active.iter().position(|active| active.index == index) else {
             return;
         };
@@ -245,7 +245,7 @@ impl Faults {
     }
 
     /// Ends all faults, and starts the members that are down.
-    pub fn end_all_faults(&mut self, cluster: &mut Cluster, hooks: &mut Hooks) {
+    pub(crate) fn end_all_faults(&mut self, cluster: &mut Cluster, hooks: &mut Hooks) {
         for index in self.active.iter().map(|active| active.index).collect::<Vec<_>>() {
             self.end_fault(cluster, hooks, index);
         }
@@ -270,7 +270,7 @@ impl fmt::Display for Targets<'_> {
     }
 }
 
-pub fn schedule_faults(cluster: &mut Cluster) {
+pub(crate) fn schedule_faults(cluster: &mut Cluster) {
     for index in 0..cluster.plan.faults.len() {
         if let Trigger::At(time) = cluster.plan.faults[index].when {
             cluster.schedule_at(time, Event::FaultBegins { index });

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::plan::{Direction, FaultKind, InFlight, Role};
 
 /// Returns the links that a fault partitions. `it` is the member that triggered the fault.
-pub fn links(
+pub(crate) fn links(
     cluster: &Cluster,
     what: &FaultKind,
     targets: &[usize],
@@ -67,7 +67,7 @@ pub fn links(
 }
 
 /// Returns the members that have a role now.
-pub fn members_in(cluster: &Cluster, role: Role, it: Option<usize>) -> Vec<usize> {
+pub(crate) fn members_in(cluster: &Cluster, role: Role, it: Option<usize>) -> Vec<usize> {
     let (members, leader) = (cluster.hosts.len(), cluster.leader().into_iter());
     let others = leader.clone().flat_map(|at| (1..members).map(move |step| (at + step) % members));
     let mut followers = others.filter(|member| !cluster.hosts[*member].retired);
@@ -81,7 +81,7 @@ pub fn members_in(cluster: &Cluster, role: Role, it: Option<usize>) -> Vec<usize
     }
 }
 
-pub fn partition(cluster: &mut Cluster, links: &[(usize, usize)], in_flight: InFlight) {
+pub(crate) fn partition(cluster: &mut Cluster, links: &[(usize, usize)], in_flight: InFlight) {
     cluster.network.cut(links, true);
     if in_flight == InFlight::Drops {
         let dropped = cluster.network.drop_in_flight(links) + cluster.streams.drop_in_flight(links);
@@ -97,7 +97,11 @@ pub fn partition(cluster: &mut Cluster, links: &[(usize, usize)], in_flight: InF
 }
 
 /// The links between these members and all others.
-pub fn links_around(members: usize, inside: &[usize], direction: Direction) -> Vec<(usize, usize)> {
+pub(crate) fn links_around(
+    members: usize,
+    inside: &[usize],
+    direction: Direction,
+) -> Vec<(usize, usize)> {
     let outside = (0..members).filter(|member| !inside.contains(member));
     let mut links = Vec::new();
     for out in outside {

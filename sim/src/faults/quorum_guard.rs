@@ -9,14 +9,14 @@ use crate::base::ids::{id, index_of};
 use crate::cluster::{Cluster, Name};
 
 /// Whether the cluster can still make progress if this member also loses its data.
-pub fn can_lose(cluster: &Cluster, member: usize) -> bool {
+pub(crate) fn can_lose(cluster: &Cluster, member: usize) -> bool {
     let is_lost = |host: usize| host == member || cluster.hosts[host].has_lost_data();
     intact_outnumber_lost(cluster, is_lost, |_| false)
 }
 
 /// Returns whether the intact voters need this member to outnumber those that have lost data. If
 /// not, marks the member as being removed.
-pub fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
+pub(crate) fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
     let is_lost = |host: usize| cluster.hosts[host].has_lost_data();
     let any = (0..cluster.hosts.len()).any(is_lost);
     if any && !is_lost(member) && !intact_outnumber_lost(cluster, is_lost, |host| host == member) {

@@ -16,7 +16,7 @@ use crate::plan::MemberOp;
 use crate::workloads::operator;
 
 /// Sends a membership change to the leader, or to any running member if there is none.
-pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: usize) {
+pub(crate) fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: usize) {
     match op {
         MemberOp::Return => return start_removed(cluster, target),
         MemberOp::Add | MemberOp::AddLearner => wipe_removed(cluster, target),
@@ -59,7 +59,7 @@ fn updated_url(number: u32, target: usize) -> String {
 }
 
 /// Whether the most recent member list is as a change would leave it.
-pub fn is_applied(cluster: &Cluster, number: u32, op: MemberOp, target: usize) -> bool {
+pub(crate) fn is_applied(cluster: &Cluster, number: u32, op: MemberOp, target: usize) -> bool {
     let stores = cluster.hosts.iter().filter_map(|host| host.store());
     let Some(store) = stores.max_by_key(|store| store.applied().index) else { return false };
     let listed = store.members().iter().find(|member| member.id == id(target).0);

@@ -22,7 +22,7 @@ const LONG_INTERVAL: Micros = 5 * TIMEOUT + POLL_INTERVAL;
 const DETECTION: Micros = 2 * TIMEOUT;
 
 #[derive(Debug, Default)]
-pub struct ArchiveAlerts(BTreeMap<usize, Member>);
+pub(crate) struct ArchiveAlerts(BTreeMap<usize, Member>);
 
 #[derive(Debug, Default)]
 struct Member {

@@ -35,7 +35,7 @@ const RETRY: Micros = TIMEOUT / 5;
 type RuleResult = Result<(), String>;
 
 #[derive(Debug, Default)]
-pub struct ArchiveGaps {
+pub(crate) struct ArchiveGaps {
     /// The latest process of each member.
     processes: BTreeMap<usize, Process>,
 }

@@ -22,7 +22,7 @@ use crate::env::bucket::{TIMEOUT, generation_of, last_index};
 const RECOVERY: Micros = 2 * TIMEOUT;
 
 #[derive(Debug, Default)]
-pub struct ArchiveRestarts(BTreeMap<usize, Member>);
+pub(crate) struct ArchiveRestarts(BTreeMap<usize, Member>);
 
 #[derive(Debug, Default)]
 struct Member {

@@ -19,16 +19,16 @@ use crate::cluster::{Cluster, Name};
 use crate::env::bucket::{TIMEOUT, generation_of, last_index};
 
 /// A member that polls less often than this is stalled, and need not keep up.
-pub const POLL_INTERVAL: Micros = 30 * MILLI;
+pub(crate) const POLL_INTERVAL: Micros = 30 * MILLI;
 /// The time to abandon a stalled base, and to wait out the longest backoff.
 const RECOVERY: Micros = 2 * TIMEOUT;
 /// The time to recover, and for two rounds of retention.
 const CLEANUP: Micros = RECOVERY + 2 * (TIMEOUT + POLL_INTERVAL);
 /// The memory that a buffered entry may need besides its command.
-pub const ENTRY_OVERHEAD: usize = 256;
+pub(crate) const ENTRY_OVERHEAD: usize = 256;
 
 #[derive(Debug, Default)]
-pub struct Archiving(BTreeMap<usize, Member>);
+pub(crate) struct Archiving(BTreeMap<usize, Member>);
 
 #[derive(Debug, Default)]
 struct Member {
@@ -287,7 +287,7 @@ impl Member {
 }
 
 /// Whether a store is near its quota, and a compaction can free space.
-pub fn needs_history_removed(config: &Config, store: &Store) -> bool {
+pub(crate) fn needs_history_removed(config: &Config, store: &Store) -> bool {
     let is_near_quota = config.quota.is_some_and(|quota| store.size_in_use() > quota / 4 * 3);
     is_near_quota && store.has_pending_compaction()
 }

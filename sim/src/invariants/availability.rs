@@ -27,7 +27,7 @@ const MANY_CHUNKS: u64 = 200;
 
 /// The calls that must succeed, and their latencies.
 #[derive(Debug, Default)]
-pub struct Availability {
+pub(crate) struct Availability {
     latency: Latency,
     /// Whether all members have agreed on a leader at the arrival of some call.
     has_agreed: bool,

@@ -12,7 +12,7 @@ use crate::cluster::host::Running;
 use crate::cluster::{Cluster, Name};
 
 /// Measures the queues independently of the core.
-pub struct BoundedQueues;
+pub(crate) struct BoundedQueues;
 
 /// No run queues this many bytes, so a queue with such a limit is not measured.
 const UNREACHABLE_LIMIT: usize = 64 << 20;

@@ -26,7 +26,7 @@ const STALE_RELEASE_GRACE: Micros = 5 * SECOND;
 
 /// The cluster version after each applied entry.
 #[derive(Debug, Default)]
-pub struct VersionRules {
+pub(crate) struct VersionRules {
     applied: BTreeMap<u64, ClusterVersion>,
 }
 

@@ -20,11 +20,11 @@ use crate::cluster::{Cluster, Name};
 
 /// The IDs of the learners, according to the Raft log.
 #[derive(Debug, Default)]
-pub struct Learners(BTreeSet<u64>);
+pub(crate) struct Learners(BTreeSet<u64>);
 
 impl Learners {
     /// Updates the model with a newly applied entry, and compares it with the store's member list.
-    pub fn check(&mut self, command: &Command, effects: &Effects, store: &Store) -> Check {
+    pub(crate) fn check(&mut self, command: &Command, effects: &Effects, store: &Store) -> Check {
         if !effects.members {
             return Ok(());
         }

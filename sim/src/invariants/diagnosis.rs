@@ -30,7 +30,7 @@ const ELECTION_TIMEOUTS: u64 = 10;
 const HANG_TIMEOUT: Micros = 10 * SECOND;
 
 #[derive(Debug, Default)]
-pub struct Diagnoses {
+pub(crate) struct Diagnoses {
     /// `None` until the cluster has formed.
     next_check: Option<Micros>,
     /// When a member with a faulty disk first wrote an entry.

@@ -15,13 +15,13 @@ thread_local! {
 }
 
 /// Records the values that `text` compares.
-pub fn record(text: &str, actual: &dyn Debug, expected: &dyn Debug) {
+pub(crate) fn record(text: &str, actual: &dyn Debug, expected: &dyn Debug) {
     let difference = Difference::of(&format!("{actual:?}"), &format!("{expected:?}"));
     COMPARISONS.with_borrow_mut(|all| all.push((text.to_owned(), difference)));
 }
 
 /// Replaces each recorded text in the verdict with its difference, and forgets them all.
-pub fn narrow(verdict: Check) -> Check {
+pub(crate) fn narrow(verdict: Check) -> Check {
     let comparisons = COMPARISONS.take();
     verdict.map_err(|mut violation| {
         for (text, Difference { path, actual, expected }) in comparisons {

@@ -48,7 +48,7 @@ const MESSAGE_SLACK: u64 = 100;
 
 /// The work that members have done.
 #[derive(Debug, Default)]
-pub struct Efficiency {
+pub(crate) struct Efficiency {
     /// Peer requests, by the sender's boot number and the message digest.
     requests: FastMap<(u64, u64), Attempts>,
     /// Outgoing snapshots, by sender, its boot number, and receiver.

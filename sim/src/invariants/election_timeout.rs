@@ -21,7 +21,7 @@ const SLACK: Micros = 5 * TICK;
 
 /// When a member last heard from its leader.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Timer {
+pub(crate) struct Timer {
     heard: Option<(Term, MemberTime)>,
     /// The leader that it follows, and since when that leader has been silent.
     silent: Option<(NodeId, MemberTime)>,
@@ -29,14 +29,14 @@ pub struct Timer {
 
 /// The election timers of all members, as they should run.
 #[derive(Debug)]
-pub struct ElectionTimeout {
+pub(crate) struct ElectionTimeout {
     timers: Vec<Timer>,
     /// The newest leader among the senders of the current turn's inputs, and when the turn began.
     heard: Option<((Term, NodeId), MemberTime)>,
 }
 
 impl ElectionTimeout {
-    pub fn new(machines: usize) -> Self {
+    pub(crate) fn new(machines: usize) -> Self {
         Self { timers: vec![Timer::default(); machines], heard: None }
     }
 
@@ -145,7 +145,7 @@ impl Checker for ElectionTimeout {
 }
 
 /// Returns the term and sender, if the input is a message that only a leader sends.
-pub fn sending_leader(input: &Input) -> Option<(Term, NodeId)> {
+pub(crate) fn sending_leader(input: &Input) -> Option<(Term, NodeId)> {
     match input {
         Input::Receive(Envelope {
             from,

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The limit that the inputs of the current turn set.
 #[derive(Debug, Default)]
-pub struct FollowerCommit {
+pub(crate) struct FollowerCommit {
     limit: Option<CommitLimit>,
 }
 

@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Name};
 const HANG_TIMEOUT: Micros = 10 * SECOND;
 
 #[derive(Debug, Default)]
-pub struct HungDisks(BTreeMap<usize, Process>);
+pub(crate) struct HungDisks(BTreeMap<usize, Process>);
 
 #[derive(Debug)]
 struct Process {

@@ -31,7 +31,7 @@ const ELECTION_TIMEOUTS: u64 = 10;
 const SLOW_PERIOD: Micros = 5 * SECOND;
 
 #[derive(Debug, Default)]
-pub struct Isolation {
+pub(crate) struct Isolation {
     /// The requests that must succeed, each with its member and its time of arrival.
     pending: BTreeMap<u32, (usize, Micros)>,
     /// When the slow member first wrote an entry.

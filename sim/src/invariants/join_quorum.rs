@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Name, admission};
 
 /// The members that recorded each data directory when it requested to join.
 #[derive(Debug, Default)]
-pub struct JoinQuorum {
+pub(crate) struct JoinQuorum {
     recorded_by: BTreeMap<Incarnation, BTreeSet<usize>>,
 }
 

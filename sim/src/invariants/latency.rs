@@ -20,11 +20,11 @@ const MIN_SAMPLES: usize = 12;
 /// Calls that also wait for disks.
 const PUTS: &str = "puts";
 /// Calls that need no log entry, and so can be served while the leader accepts no proposals.
-pub const LEASES: &str = "lease requests";
+pub(crate) const LEASES: &str = "lease requests";
 
 /// The observed latencies.
 #[derive(Debug, Default)]
-pub struct Latency {
+pub(crate) struct Latency {
     /// The time that calls took, by kind.
     samples: BTreeMap<&'static str, Vec<Micros>>,
     /// The time that each member's WAL has spent creating segments.
@@ -47,13 +47,17 @@ impl Stopwatch {
 
 impl Latency {
     /// Returns the time that each member's WAL has spent creating segments so far.
-    pub fn segment_times(&self, now: Micros) -> BTreeMap<usize, Micros> {
+    pub(crate) fn segment_times(&self, now: Micros) -> BTreeMap<usize, Micros> {
         self.segment_time.iter().map(|(member, spent)| (*member, spent.until(now))).collect()
     }
 
     /// Returns the longest time that any member has spent creating segments since `then` was
     /// sampled.
-    pub fn max_segment_time_since(&self, then: &BTreeMap<usize, Micros>, now: Micros) -> Micros {
+    pub(crate) fn max_segment_time_since(
+        &self,
+        then: &BTreeMap<usize, Micros>,
+        now: Micros,
+    ) -> Micros {
         let since = |(member, spent): (&usize, &Stopwatch)| {
             spent.until(now) - then.get(member).copied().unwrap_or(0)
         };
@@ -62,7 +66,12 @@ impl Latency {
 
     /// Records the latency of a successful call. For a put, the time spent creating segments is
     /// subtracted.
-    pub fn record(&mut self, kind: Option<&'static str>, took: Micros, segment_time: Micros) {
+    pub(crate) fn record(
+        &mut self,
+        kind: Option<&'static str>,
+        took: Micros,
+        segment_time: Micros,
+    ) {
         if let Some(kind) = kind {
             let took = if kind == PUTS { took.saturating_sub(segment_time) } else { took };
             self.samples.entry(kind).or_default().push(took);
@@ -70,7 +79,7 @@ impl Latency {
     }
 
     /// Starts or stops a member's stopwatch when its WAL changes activity.
-    pub fn update_segment_time(&mut self, cluster: &Cluster, member: usize) {
+    pub(crate) fn update_segment_time(&mut self, cluster: &Cluster, member: usize) {
         let is_busy = cluster.hosts[member].process.as_ref().is_some_and(is_creating_segment);
         let spent = self.segment_time.entry(member).or_default();
         *spent =
@@ -78,7 +87,7 @@ impl Latency {
     }
 
     /// Checks the median latency of each kind of call.
-    pub fn check_medians(&mut self, cluster: &Cluster) -> Check {
+    pub(crate) fn check_medians(&mut self, cluster: &Cluster) -> Check {
         for (kind, took) in self.samples.iter_mut().filter(|(_, took)| took.len() >= MIN_SAMPLES) {
             let max = expected_latency(&cluster.plan, *kind == PUTS);
             let half = took.len() / 2;
@@ -97,7 +106,7 @@ impl Latency {
 }
 
 /// Returns the category of a call, if it needs at most one round of messages and fsyncs.
-pub fn kind(request: &Request) -> Option<&'static str> {
+pub(crate) fn kind(request: &Request) -> Option<&'static str> {
     match request {
         Request::Put(_) => Some(PUTS),
         Request::Range(range) if range.range_end.is_empty() => Some("reads"),
@@ -107,7 +116,7 @@ pub fn kind(request: &Request) -> Option<&'static str> {
 }
 
 /// Returns the latency bound for a call that nothing delays.
-pub fn expected_latency(plan: &Plan, awaits_disks: bool) -> Micros {
+pub(crate) fn expected_latency(plan: &Plan, awaits_disks: bool) -> Micros {
     let settings = &plan.settings;
     let step = settings.scheduling_delay.max(settings.range_step_delay);
     let message = plan.max_latency() + settings.jitter / 2 + 2 * step;

@@ -28,7 +28,7 @@ const TICK_SLACK: Micros = 20 * MILLI;
 
 /// The history of leases and leaders.
 #[derive(Debug, Default)]
-pub struct LeaseGrace {
+pub(crate) struct LeaseGrace {
     /// The leader of each term, and when it was elected.
     leaders: BTreeMap<Term, (usize, MemberTime)>,
     leases: BTreeMap<LeaseId, Vec<RemainingTtl>>,
@@ -76,7 +76,7 @@ impl LeaseGrace {
 
     /// Checks the expiries in a newly applied entry of `term`. Returns whether it expired a lease
     /// from an earlier term.
-    pub fn check_expiries(
+    pub(crate) fn check_expiries(
         &mut self,
         cluster: &Cluster,
         term: Term,

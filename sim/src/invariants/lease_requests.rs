@@ -21,7 +21,7 @@ const LIMIT: Micros = 2 * SECOND;
 
 /// The current leaders, by member and boot count: a crash ends a leadership without an event.
 #[derive(Debug, Default)]
-pub struct LeaseRequests {
+pub(crate) struct LeaseRequests {
     leaders: BTreeMap<(usize, u64), Leadership>,
     /// When consensus received each pending request.
     received: BTreeMap<RequestId, MemberTime>,

@@ -16,7 +16,7 @@ const BYPASSES: u8 = 7;
 
 /// The loads of each member's current process.
 #[derive(Debug, Default)]
-pub struct Loads(BTreeMap<usize, Process>);
+pub(crate) struct Loads(BTreeMap<usize, Process>);
 
 #[derive(Debug, Default)]
 struct Process {

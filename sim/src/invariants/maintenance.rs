@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The keyspace hashes, by revision and compact revision.
 #[derive(Debug, Default)]
-pub struct Maintenance {
+pub(crate) struct Maintenance {
     hashes: BTreeMap<(i64, i64), u32>,
 }
 

@@ -31,20 +31,20 @@ mod cluster_version;
 mod configuration;
 mod diagnosis;
 #[cfg(not(target_family = "wasm"))]
-pub mod differences;
+pub(crate) mod differences;
 mod efficiency;
 mod election_timeout;
 mod failover;
 mod feature_levels;
 mod follower_commit;
-pub mod history;
+pub(crate) mod history;
 mod hung_disks;
 mod isolation;
 mod join_quorum;
 mod latency;
 mod lease_grace;
 mod lease_requests;
-pub mod liveness;
+pub(crate) mod liveness;
 mod loads;
 mod maintenance;
 mod monotonic_revision;
@@ -55,7 +55,7 @@ mod power_loss;
 mod problem_causes;
 mod proposals;
 mod quota;
-pub mod raft;
+pub(crate) mod raft;
 mod range_options;
 mod read_index;
 mod read_quorum;
@@ -76,12 +76,12 @@ mod v2_keys;
 mod value_cache;
 mod wakeups;
 mod watch_progress;
-pub mod wording;
+pub(crate) mod wording;
 
 use crate::cluster::checker::Checker;
 
 /// All invariants. If one observation violates several, the first in this list is reported.
-pub fn all(machines: usize) -> impl Checker + Send {
+pub(crate) fn all(machines: usize) -> impl Checker + Send {
     follower_commit::FollowerCommit::default()
         .and(wakeups::Wakeups::default())
         .and(lease_requests::LeaseRequests::default())

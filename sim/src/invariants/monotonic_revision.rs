@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The newest revision that clients were shown, by member and boot.
 #[derive(Debug, Default)]
-pub struct MonotonicRevision {
+pub(crate) struct MonotonicRevision {
     newest: BTreeMap<(usize, u64), i64>,
 }
 

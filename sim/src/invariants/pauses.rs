@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, Name, disk_reports};
 const COPIES: u64 = 3;
 const ENTRY_OVERHEAD: u64 = 256;
 
-pub struct Pauses {
+pub(crate) struct Pauses {
     /// The disk space that the largest entry of each index needs.
     entry_bytes: Vec<u64>,
     /// Whether each process has reached its reserve, and has not had ample space since.
@@ -26,7 +26,7 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    pub fn new(machines: usize) -> Self {
+    pub(crate) fn new(machines: usize) -> Self {
         Self { entry_bytes: Vec::new(), is_full: vec![false; machines] }
     }
 }

@@ -11,7 +11,7 @@ use crate::cluster::disk_space::{self, AMPLE};
 use crate::cluster::{Cluster, Name};
 
 /// Checks the steps of removal during which every reader waits for a client.
-pub struct PinnedHistory;
+pub(crate) struct PinnedHistory;
 
 impl Checker for PinnedHistory {
     fn on_sweep(&mut self, cluster: &Cluster, member: usize, left: Left, retained: u64) -> Check {

@@ -33,7 +33,7 @@ const OUTAGES: u64 = 2;
 
 /// Selects the disk operations to check.
 #[derive(Debug, Default)]
-pub struct PowerLoss {
+pub(crate) struct PowerLoss {
     /// The number of occurrences, by kind of operation and stage of startup.
     seen: BTreeMap<(u64, u8), u64>,
     /// The number of each member's next operations that will be checked.

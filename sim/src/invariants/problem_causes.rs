@@ -24,7 +24,7 @@ const MEMORY: u64 = 6;
 const LAG: u64 = 2;
 
 #[derive(Debug, Default)]
-pub struct ProblemCauses {
+pub(crate) struct ProblemCauses {
     next_check: Micros,
     /// When each member last had each cause.
     causes: BTreeMap<(usize, Cause), Micros>,

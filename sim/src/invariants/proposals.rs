@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The requests that were applied, and those that were reported as never proposed.
 #[derive(Debug, Default)]
-pub struct Proposals {
+pub(crate) struct Proposals {
     applied: BTreeSet<RequestId>,
     never_proposed: BTreeSet<RequestId>,
 }

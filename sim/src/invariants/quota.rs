@@ -23,7 +23,7 @@ const LEASE: u64 = 64;
 const MAX_CHARGE_PER_BYTE: u64 = 48;
 
 /// Checks each write that a member proposes or rejects.
-pub struct Quota;
+pub(crate) struct Quota;
 
 impl Checker for Quota {
     /// Checks a request of `weight` bytes that a member has just proposed or rejected. It must accept

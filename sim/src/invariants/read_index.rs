@@ -22,7 +22,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The pending ReadIndex requests of a run.
 #[derive(Debug, Default)]
-pub struct ReadIndexes {
+pub(crate) struct ReadIndexes {
     /// The arrival time of each request, and the commit index at that time.
     pending: FastMap<RequestId, (Micros, u64)>,
     quorum: ReadQuorum,

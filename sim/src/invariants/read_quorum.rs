@@ -17,7 +17,7 @@ use crate::cluster::raft_model::Turn;
 
 /// The latest contact between each leader and each member.
 #[derive(Debug, Default)]
-pub struct ReadQuorum {
+pub(crate) struct ReadQuorum {
     /// By leader and member: when the leader sent the latest message that the member handled, or
     /// when the member last sent it a ReadIndex request.
     newest: BTreeMap<(usize, usize), Micros>,
@@ -27,7 +27,7 @@ pub struct ReadQuorum {
 
 impl ReadQuorum {
     /// Records the leader messages that a member handled in a turn, which may span several terms.
-    pub fn note_heard(&mut self, cluster: &Cluster, member: usize, turn: &Turn) {
+    pub(crate) fn note_heard(&mut self, cluster: &Cluster, member: usize, turn: &Turn) {
         let terms = turn.before.term..=turn.after.term;
         let Some(running) = cluster.hosts[member].as_running() else { return };
         for (from, _, sent) in running.arrivals.iter().copied().filter(|it| terms.contains(&it.1)) {
@@ -37,14 +37,14 @@ impl ReadQuorum {
     }
 
     /// Records an outgoing ReadIndex request, which shows that its sender follows the recipient.
-    pub fn note_request(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) {
+    pub(crate) fn note_request(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) {
         if matches!(envelope.message, Message::ReadIndex { .. }) {
             self.newest.insert((index_of(envelope.to), member), cluster.now);
         }
     }
 
     /// Saves a member's configuration before a write that may change it.
-    pub fn note_former_voters(&mut self, cluster: &Cluster, member: usize, write: &Write) {
+    pub(crate) fn note_former_voters(&mut self, cluster: &Cluster, member: usize, write: &Write) {
         if cluster.may_reconfigure && !write.entries.is_empty() {
             let configuration = cluster.raft_model.configuration_of(member);
             match self.former.iter_mut().find(|it| it.0 == member && it.1 == *configuration) {
@@ -56,7 +56,7 @@ impl ReadQuorum {
 
     /// Whether a quorum, including the leader, has heard from some leader since this time. Any
     /// configuration that the leader has had since then is accepted.
-    pub fn is_confirmed(&self, cluster: &Cluster, since: Micros) -> bool {
+    pub(crate) fn is_confirmed(&self, cluster: &Cluster, since: Micros) -> bool {
         let confirms = |(leader, configuration): (usize, &Configuration)| {
             let heard = |to| self.newest.get(&(leader, to)).is_some_and(|at| *at >= since);
             spec::is_quorum(configuration, |node| node == id(leader) || heard(index_of(node)))

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Name};
 use crate::workloads::invalid;
 
 /// Checks the responses to [`crate::workloads::invalid`].
-pub struct Rejections;
+pub(crate) struct Rejections;
 
 impl Checker for Rejections {
     fn on_response(

@@ -33,13 +33,13 @@ const NEXT_CHECKPOINT: Micros = 700 * MILLI;
 
 /// The pending calls by number, each with the highest applied index of any member at its arrival.
 #[derive(Debug, Default)]
-pub struct Replies {
+pub(crate) struct Replies {
     pending: BTreeMap<u32, (Index, Option<Expectation>)>,
 }
 
 /// What a reply must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Expectation {
+pub(crate) enum Expectation {
     /// Its revision is at least this one.
     Reads(i64),
     /// If this member still leads this term, the renewed lease has no checkpoint there.

@@ -12,7 +12,7 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, watch_hub};
 
 #[derive(Debug, Default)]
-pub struct RequireLeader {
+pub(crate) struct RequireLeader {
     hubs: BTreeMap<usize, HubModel>,
     /// The inputs of the current turn.
     offered: Vec<Option<ModelInput>>,
@@ -48,7 +48,7 @@ impl Checker for RequireLeader {
 
 /// An independent model of one hub's streams that require a leader.
 #[derive(Debug)]
-pub struct HubModel {
+pub(crate) struct HubModel {
     /// The ticks without a leader after which the streams must be closed.
     limit: u64,
     open: BTreeSet<StreamId>,
@@ -58,7 +58,7 @@ pub struct HubModel {
 
 /// An input that concerns these streams.
 #[derive(Clone, Copy, Debug)]
-pub enum ModelInput {
+pub(crate) enum ModelInput {
     Open(StreamId),
     Close(StreamId),
     Leader(bool),
@@ -67,7 +67,7 @@ pub enum ModelInput {
 
 impl ModelInput {
     /// Converts a hub input, if it is relevant.
-    pub fn of(input: &WatchInput) -> Option<Self> {
+    pub(crate) fn of(input: &WatchInput) -> Option<Self> {
         match input {
             WatchInput::Open { stream, needs_leader: true, .. } => Some(Self::Open(*stream)),
             WatchInput::Close(stream) => Some(Self::Close(*stream)),
@@ -91,13 +91,13 @@ impl ModelInput {
 
 impl HubModel {
     /// Creates the model of a new hub, which has no streams and no leader.
-    pub fn new(limit: u64) -> Self {
+    pub(crate) fn new(limit: u64) -> Self {
         Self { limit, open: BTreeSet::new(), leaderless: Some(0) }
     }
 
     /// Applies the inputs of a turn, and checks which streams the hub closed. Describes the
     /// violation, if any.
-    pub fn check_turn(
+    pub(crate) fn check_turn(
         &mut self,
         taken: &[Option<ModelInput>],
         ended: &[(StreamId, CloseReason)],

@@ -24,7 +24,7 @@ use crate::cluster::slow_readers::SlowReaders;
 use crate::cluster::sweeper::has_compacted_history;
 use crate::cluster::{Cluster, Name};
 
-pub struct ResponseMemory;
+pub(crate) struct ResponseMemory;
 
 impl Checker for ResponseMemory {
     fn on_response_wait(&mut self, cluster: &Cluster, member: usize, owner: Owner) -> Check {

@@ -11,7 +11,7 @@ use crate::cluster::host::{Host, Stage};
 use crate::cluster::{Cluster, Name};
 
 /// Reads disks as a restart would.
-pub struct Restart;
+pub(crate) struct Restart;
 
 impl Checker for Restart {
     /// The identity file can be read back, and from now on the member would notice a missing WAL.

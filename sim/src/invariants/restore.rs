@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, Name, watch_hub};
 const BUMP_PPM: u32 = 200_000;
 
 /// Restores each finished backup.
-pub struct Restore;
+pub(crate) struct Restore;
 
 impl Checker for Restore {
     fn on_backup(

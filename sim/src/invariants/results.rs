@@ -7,7 +7,7 @@ use quorate_core::store::{AppliedStep, OmittedPairs, Store, Written};
 use quorate_core::types::RequestId;
 
 /// Returns the response to request `id` with the key-values that a step has omitted.
-pub fn whole_response<'a>(
+pub(crate) fn whole_response<'a>(
     store: &Store,
     omitted: &[(RequestId, OmittedPairs)],
     id: RequestId,
@@ -21,7 +21,7 @@ pub fn whole_response<'a>(
 }
 
 /// Returns the events of a step with the previous values that it has omitted.
-pub fn whole_events<'a>(store: &Store, step: &'a AppliedStep) -> Cow<'a, [Written]> {
+pub(crate) fn whole_events<'a>(store: &Store, step: &'a AppliedStep) -> Cow<'a, [Written]> {
     let mut events = Cow::Borrowed(&step.effects.events[..]);
     if !step.omitted_previous.is_empty() {
         step.omitted_previous.restore(events.to_mut(), store);

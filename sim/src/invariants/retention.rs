@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Name};
 const MAX_SAMPLES: usize = 25;
 
 #[derive(Debug, Default)]
-pub struct HistoryRetention {
+pub(crate) struct HistoryRetention {
     windows: BTreeMap<usize, Window>,
     /// When a dead connection last caused an election after the faults, which delays compaction.
     late_election: Micros,

@@ -29,7 +29,7 @@ use crate::plan::Target;
 const RENEWAL_TIMEOUTS: u64 = 3;
 
 #[derive(Debug, Default)]
-pub struct SlowLinks {
+pub(crate) struct SlowLinks {
     /// The term that the leader must keep.
     term: Option<Term>,
     /// When each pending renewal arrived.

@@ -20,14 +20,14 @@ const MAX_UNACKNOWLEDGED: u32 = 2;
 
 /// The last chunk that each member received.
 #[derive(Debug)]
-pub struct SnapshotTransfer {
+pub(crate) struct SnapshotTransfer {
     last_chunks: BTreeMap<usize, LastChunk>,
     /// When each member last accepted a chunk.
     accepted: Vec<Option<MemberTime>>,
 }
 
 impl SnapshotTransfer {
-    pub fn new(machines: usize) -> Self {
+    pub(crate) fn new(machines: usize) -> Self {
         Self { last_chunks: BTreeMap::new(), accepted: vec![None; machines] }
     }
 
@@ -43,7 +43,7 @@ impl SnapshotTransfer {
 
 /// A received chunk, and the state of its acknowledgment.
 #[derive(Debug)]
-pub struct LastChunk {
+pub(crate) struct LastChunk {
     id: ChunkId,
     /// Whether the member has acknowledged the chunk, and has not dropped the snapshot since.
     is_acknowledged: bool,

@@ -22,7 +22,7 @@ const MIN_KV_BYTES: usize = 10;
 const SMALL_STORE: u64 = 12_000;
 
 /// Compares each cache with the records that are really in memory.
-pub struct ValueCache;
+pub(crate) struct ValueCache;
 
 impl Checker for ValueCache {
     fn on_cache_change(&mut self, cluster: &Cluster, member: usize, change: &CacheChange) -> Check {

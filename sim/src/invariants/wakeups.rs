@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The members that were woken since their last turn, and what the current turn handles.
 #[derive(Debug, Default)]
-pub struct Wakeups {
+pub(crate) struct Wakeups {
     woken: BTreeSet<usize>,
     only_applied: bool,
 }

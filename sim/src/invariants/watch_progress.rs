@@ -11,7 +11,7 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name};
 
 #[derive(Debug, Default)]
-pub struct WatchProgress {
+pub(crate) struct WatchProgress {
     /// The newest revision that each member's hub has received.
     received: BTreeMap<usize, i64>,
     /// The revision of each input of the current turn.

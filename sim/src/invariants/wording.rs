@@ -12,13 +12,13 @@ const WIDTH: usize = 140;
 const CONTEXT: usize = 70;
 
 /// Lists members, as in `n1, n3`.
-pub fn members(ids: impl IntoIterator<Item = NodeId>) -> String {
+pub(crate) fn members(ids: impl IntoIterator<Item = NodeId>) -> String {
     let names: Vec<String> = ids.into_iter().map(|id| format!("n{id}")).collect();
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
 /// Lists the voters of a configuration.
-pub fn voters(configuration: &Configuration) -> String {
+pub(crate) fn voters(configuration: &Configuration) -> String {
     let [new, old] =
         [&configuration.voters, &configuration.outgoing].map(|it| members(it.iter().copied()));
     if configuration.is_joint() {
@@ -29,31 +29,31 @@ pub fn voters(configuration: &Configuration) -> String {
 }
 
 /// Describes a message, with its sender, recipient and term.
-pub fn sends(envelope: &Envelope) -> String {
+pub(crate) fn sends(envelope: &Envelope) -> String {
     let Envelope { from, to, term, message } = envelope;
     format!("n{from} sends \"{message}\" to n{to} in term {term}")
 }
 
 /// Shows the start of a value, without its unset fields.
-pub fn brief(value: &dyn Debug) -> String {
+pub(crate) fn brief(value: &dyn Debug) -> String {
     excerpt(&compact(value), 0)
 }
 
 /// Shows `<actual>; expected <expected>`. Long values are cut around their first difference.
-pub fn contrast(actual: &dyn Debug, expected: &dyn Debug) -> String {
+pub(crate) fn contrast(actual: &dyn Debug, expected: &dyn Debug) -> String {
     comparison(excerpts(actual, expected), actual, expected)
 }
 
 /// Marks `text` as a comparison, which the final verdict narrows to the first differing field.
 #[cfg_attr(target_family = "wasm", allow(unused_variables, reason = "the playground keeps `text`"))]
-pub fn comparison(text: String, actual: &dyn Debug, expected: &dyn Debug) -> String {
+pub(crate) fn comparison(text: String, actual: &dyn Debug, expected: &dyn Debug) -> String {
     #[cfg(not(target_family = "wasm"))]
     super::differences::record(&text, actual, expected);
     text
 }
 
 /// The text of [`contrast`].
-pub fn excerpts(actual: &dyn Debug, expected: &dyn Debug) -> String {
+pub(crate) fn excerpts(actual: &dyn Debug, expected: &dyn Debug) -> String {
     let (actual, expected) = (compact(actual), compact(expected));
     let common = actual.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
     let is_short = actual.len().max(expected.len()) <= WIDTH;

@@ -6,7 +6,7 @@ use crate::base::time::{MILLI, Micros};
 use crate::plan::{Actor, Fault, FaultKind, Plan, Settings, Target, Trigger};
 
 #[derive(Debug)]
-pub struct LastingFault {
+pub(crate) struct LastingFault {
     pub start: Micros,
     /// The faulty member, or both ends of the faulty link, counted from 0.
     pub members: Vec<usize>,
@@ -15,7 +15,7 @@ pub struct LastingFault {
 }
 
 impl LastingFault {
-    pub fn of(plan: &Plan) -> Option<Self> {
+    pub(crate) fn of(plan: &Plan) -> Option<Self> {
         let settings = &plan.settings;
         let (start, (members, kinds)) = match (&plan.faults[..], &plan.latencies[..]) {
             ([Fault { when: Trigger::At(start), lasts, what, .. }], [])

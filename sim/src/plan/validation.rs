@@ -29,21 +29,21 @@ const MAX_VALUE_BYTES: u32 = 16 << 20;
 
 /// A setting, or the index of a link latency, a fault or an operation.
 #[derive(Clone, Copy)]
-pub enum Line {
+pub(crate) enum Line {
     Setting(&'static Setting),
     Latency(usize),
     Fault(usize),
     Op(usize),
 }
 
-pub struct Problem {
+pub(crate) struct Problem {
     pub line: Line,
     pub reason: String,
     pub severity: Severity,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Severity {
+pub(crate) enum Severity {
     /// The plan cannot run at all, so every format rejects it.
     Fatal,
     /// The line comes after the plan's duration. The run is the same without it.
@@ -55,7 +55,7 @@ pub enum Severity {
 type Valid = Result<(), String>;
 
 impl Line {
-    pub fn text(self, plan: &Plan) -> String {
+    pub(crate) fn text(self, plan: &Plan) -> String {
         match self {
             Self::Setting(setting) => setting.line(&plan.settings),
             Self::Latency(index) => plan.latencies[index].to_string(),
@@ -66,7 +66,7 @@ impl Line {
 }
 
 /// Returns the problems of a plan, at most one per line.
-pub fn problems(plan: &Plan) -> Vec<Problem> {
+pub(crate) fn problems(plan: &Plan) -> Vec<Problem> {
     let (settings, mut problems) = (&plan.settings, Vec::new());
     let mut add = |line, checks: [Valid; 3]| {
         let severities = [Severity::Fatal, Severity::Unreached, Severity::Misleading];

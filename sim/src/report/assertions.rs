@@ -12,7 +12,7 @@ const PHRASES: [(&str, &str); 6] = [
 ];
 
 /// Removes the Rust expressions, and reduces two compared values to their first difference.
-pub fn plain(message: &str) -> String {
+pub(crate) fn plain(message: &str) -> String {
     let message =
         PHRASES.iter().fold(message.to_owned(), |text, (old, new)| text.replace(old, new));
     let compared = message.split_once("\n  left: ").and_then(|(context, values)| {

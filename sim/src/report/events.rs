@@ -24,7 +24,7 @@ const MAX_REPEATS: usize = 2;
 
 /// A line of a trace.
 #[derive(Clone, Copy)]
-pub struct Event<'a> {
+pub(crate) struct Event<'a> {
     pub line: &'a str,
     pub at: Micros,
     /// What follows the time.
@@ -33,7 +33,7 @@ pub struct Event<'a> {
 
 /// What a failure involves.
 #[derive(Default)]
-pub struct Subjects {
+pub(crate) struct Subjects {
     members: BTreeSet<u64>,
     keys: BTreeSet<u64>,
     actors: Vec<&'static str>,
@@ -42,7 +42,7 @@ pub struct Subjects {
 }
 
 impl<'a> Event<'a> {
-    pub fn parse(line: &'a str) -> Option<Self> {
+    pub(crate) fn parse(line: &'a str) -> Option<Self> {
         let (time, text) = line.trim_start().split_once(' ')?;
         let (seconds, micros) = time.split_once('.')?;
         let at = seconds.parse::<u64>().ok()? * SECOND + micros.parse::<u64>().ok()?;
@@ -72,7 +72,7 @@ impl<'a> Event<'a> {
 }
 
 impl Subjects {
-    pub fn of(verdict: &str, events: &[Event<'_>]) -> Self {
+    pub(crate) fn of(verdict: &str, events: &[Event<'_>]) -> Self {
         let mut subjects = Self {
             members: numbers(verdict, "n").collect(),
             actors: ["lock ", "observer "]
@@ -94,14 +94,14 @@ impl Subjects {
     }
 
     /// Names the members and keys.
-    pub fn names(&self) -> String {
+    pub(crate) fn names(&self) -> String {
         let members = self.members.iter().map(|member| format!("n{member}"));
         let keys = self.keys.iter().map(|key| format!("k{key}"));
         members.chain(keys).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns at most `count` lines, in their original order.
-    pub fn select<'a>(&self, events: &[Event<'a>], count: usize) -> Vec<&'a str> {
+    pub(crate) fn select<'a>(&self, events: &[Event<'a>], count: usize) -> Vec<&'a str> {
         let is_write = |it: &&Event<'_>| it.text.contains("put ") || it.text.contains("delete ");
         let writes = events.iter().filter(is_write).filter(|it| it.names("k", &self.keys));
         let writes: BTreeSet<u64> = writes.flat_map(|it| numbers(it.text, "#")).collect();

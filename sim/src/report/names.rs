@@ -19,13 +19,13 @@ use crate::workloads::clients::watcher::WATCHES_PER_OP;
 const OTHER_NUMBERINGS: [&str; 2] = ["lock ", "unknown "];
 
 /// Replaces each session and watch number in `text` with its name in the plan.
-pub fn with_names(text: &str, plan: &Plan) -> String {
+pub(crate) fn with_names(text: &str, plan: &Plan) -> String {
     let text = replace_numbers(text, "client ", |session| client_name(session, &plan.settings));
     replace_numbers(&text, "watch ", watch_name)
 }
 
 /// Returns the plan's line for each watch that a text with those names mentions.
-pub fn watches(text: &str, plan: &Plan) -> Vec<String> {
+pub(crate) fn watches(text: &str, plan: &Plan) -> Vec<String> {
     let mentioned: Vec<u64> = numbers(text, "watch #").collect();
     let mut lines = Vec::new();
     for op in &plan.ops {

@@ -7,7 +7,6 @@ use crate::plan::{Fault, Plan, Request};
 use crate::run::Outcome;
 
 /// Describes the lines of a plan that had no effect in a run that passed.
-#[doc(hidden)]
 #[must_use]
 pub fn warnings(plan: &Plan, outcome: &Outcome) -> Vec<String> {
     faults(plan, &outcome.unused.faults)
@@ -16,7 +15,6 @@ pub fn warnings(plan: &Plan, outcome: &Outcome) -> Vec<String> {
 }
 
 /// Counts the runs of one plan in which each warning applied.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct WarningCounts(BTreeMap<String, u64>);
 

@@ -25,7 +25,6 @@ impl Outcome {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Outcome {
     /// The first violation, if any.
     pub verdict: Result<(), Violation>,

@@ -24,7 +24,6 @@ use crate::run::startup::StartupPlan;
 
 /// A simulation that is independent of the cluster.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum SmallWorld {
     /// A model world.
     Model(World),
@@ -34,7 +33,6 @@ pub enum SmallWorld {
 
 /// The first small world that fails for a seed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct WorldFailure {
     /// The world.
     pub world: SmallWorld,

@@ -8,7 +8,6 @@ use crate::plan::generator::Generator;
 
 /// The source of a plan.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Origin {
     /// A seed.
     Seed(u64, Generator),

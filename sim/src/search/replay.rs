@@ -19,7 +19,6 @@ use crate::run::{Engine, simulate};
 
 /// Why the replay of a stored plan failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ReplayError {
     /// It violates an invariant without any planted bug.
     Fails(Violation),

@@ -27,7 +27,6 @@ use crate::run::{Engine, Outcome, simulate};
 
 /// The configuration for simulating a range of seeds.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Sweep {
     /// The seeds to run.
     pub seeds: Range<u64>,
@@ -42,13 +41,11 @@ pub struct Sweep {
     /// Stop after this many failures. The result includes the lowest failing seeds.
     pub enough: usize,
     /// The checks that the generated plans skip.
-    #[doc(hidden)]
     pub ignored: Ignored,
 }
 
 /// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Tally {
     /// The number of runs.
     pub runs: u64,
@@ -66,7 +63,6 @@ pub struct Tally {
 
 /// A run that violated an invariant.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Failure {
     /// The seed of the run.
     pub seed: u64,
@@ -150,7 +146,6 @@ impl Sweep {
     }
 
     /// Like [`Self::run`], with the plans of `plan_of`. Its failures cannot regenerate them.
-    #[doc(hidden)]
     pub fn run_plans(
         &self,
         plan_of: impl Fn(u64) -> Plan + Sync,

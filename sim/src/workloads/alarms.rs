@@ -12,7 +12,7 @@ use crate::cluster::timeline::Phase;
 const ALARM_ONE_IN: u64 = 300;
 
 /// Occasionally raises an alarm alongside client call `number`.
-pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+pub(crate) fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let rng = cluster.keyed_rng("alarm").of(u64::from(number));
     let is_due = cluster.plan.settings.manual_alarms && cluster.timeline.phase == Phase::Safety;
     if !is_due || rng.below(ALARM_ONE_IN) > 0 {
@@ -28,7 +28,7 @@ pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) 
 }
 
 /// Disarms the first alarm in the member's store, if any.
-pub fn disarm_alarm(cluster: &mut Cluster, member: usize) {
+pub(crate) fn disarm_alarm(cluster: &mut Cluster, member: usize) {
     let alarms = cluster.hosts[member].store().map(|store| store.alarms(0));
     let Some(alarm) = alarms.into_iter().flatten().next() else { return };
     let action = AlarmAction::Deactivate.into();

@@ -17,7 +17,7 @@ use crate::cluster::router::CallOrigin;
 
 /// The world's side of an application.
 #[derive(Debug, Default)]
-pub struct Application {
+pub(crate) struct Application {
     pub outputs: Vec<Output>,
     /// The calls that were canceled while their member was not ready.
     pub canceled: BTreeSet<u32>,
@@ -42,7 +42,12 @@ pub enum Output {
 }
 
 /// Takes a page of a streamed range, and schedules the next.
-pub fn take_page(cluster: &mut Cluster, member: usize, number: u32, mut route: Route) -> Output {
+pub(crate) fn take_page(
+    cluster: &mut Cluster,
+    member: usize,
+    number: u32,
+    mut route: Route,
+) -> Output {
     let page = RangeResponse { header: None, ..route.page().response() };
     let boot = cluster.hosts[member].boots;
     if let Some(running) = cluster.hosts[member].running() {

@@ -14,10 +14,10 @@ use crate::plan;
 const QUERY_ONE_IN: u64 = 8;
 /// The number of user and role names to query. Some may not exist.
 const NAMES: u64 = 5;
-pub const ROOT: &str = "root";
+pub(crate) const ROOT: &str = "root";
 
 /// Occasionally queries users or roles alongside client call `number`.
-pub fn query_auth_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+pub(crate) fn query_auth_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     if !cluster.plan.settings.auth {
         return;
     }
@@ -32,7 +32,7 @@ pub fn query_auth_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
 }
 
 /// Returns the user and the request of the query that accompanies client call `number`.
-pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
+pub(crate) fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
     draw(cluster.keyed_rng("roles").of(u64::from(number)))
 }
 

@@ -4,17 +4,17 @@
 //! history that is checked when the run ends. The other modules send additional requests alongside
 //! the clients' calls, and invariants check those responses immediately.
 
-pub mod alarms;
-pub mod application;
-pub mod auth_queries;
-pub mod clients;
-pub mod invalid;
+pub(crate) mod alarms;
+pub(crate) mod application;
+pub(crate) mod auth_queries;
+pub(crate) mod clients;
+pub(crate) mod invalid;
 mod locks;
-pub mod operator;
+pub(crate) mod operator;
 mod range_probes;
 mod slow_reads;
-pub mod tokens;
-pub mod v2;
+pub(crate) mod tokens;
+pub(crate) mod v2;
 
 use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::request::RequestOutcome;
@@ -36,7 +36,7 @@ use crate::plan::Settings;
 
 /// All workloads of a run.
 #[derive(Debug)]
-pub struct Workloads {
+pub(crate) struct Workloads {
     pub clients: Clients,
     pub locks: LockCalls,
     pub application: Option<Application>,
@@ -47,7 +47,7 @@ pub struct Workloads {
 
 impl Workloads {
     /// Creates the workloads and schedules their first requests.
-    pub fn start(cluster: &mut Cluster) -> Self {
+    pub(crate) fn start(cluster: &mut Cluster) -> Self {
         let (mut clients, mut locks) = (Clients::new(&cluster.plan), LockCalls::default());
         clients.start_clients(cluster);
         locks.clients.start(cluster);
@@ -56,7 +56,7 @@ impl Workloads {
     }
 
     /// Delivers a client's call. Returns the member if the call is a linearizable range.
-    pub fn arrive(
+    pub(crate) fn arrive(
         &mut self,
         cluster: &mut Cluster,
         checker: &mut dyn Checker,
@@ -236,11 +236,11 @@ impl Callers for Workloads {
 }
 
 /// The number of clients: those of the plan, a keeper for each, and a prober for each machine.
-pub fn client_count(cluster: &Cluster) -> usize {
+pub(crate) fn client_count(cluster: &Cluster) -> usize {
     client_count_of(&cluster.plan.settings)
 }
 
 /// The same, from the settings alone.
-pub fn client_count_of(settings: &Settings) -> usize {
+pub(crate) fn client_count_of(settings: &Settings) -> usize {
     2 * settings.clients as usize + settings.machines()
 }

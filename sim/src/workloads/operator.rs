@@ -19,7 +19,7 @@ const REQUEST_ONE_IN: u64 = 12;
 
 /// Queries a lease on the target of a leadership transfer, so that the forwarded request reaches a
 /// leader that has already stepped down.
-pub fn query_transfer_target(cluster: &mut Cluster, to: NodeId) {
+pub(crate) fn query_transfer_target(cluster: &mut Cluster, to: NodeId) {
     let member = index_of(to);
     if cluster.ledger.oldest_lease_request(to, cluster.hosts[member].boots).is_some() {
         return;
@@ -29,7 +29,7 @@ pub fn query_transfer_target(cluster: &mut Cluster, to: NodeId) {
 }
 
 /// Occasionally sends a status, hash or health request alongside client call `number`.
-pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+pub(crate) fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let rng = cluster.keyed_rng("observer").of(u64::from(number));
     let client = Caller::Client {
         needs_leader: rng.named("leader").below(2) == 0,
@@ -58,19 +58,19 @@ pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
 }
 
 /// Sends a request to a member as root.
-pub fn send(cluster: &mut Cluster, member: usize, request: Request) {
+pub(crate) fn send(cluster: &mut Cluster, member: usize, request: Request) {
     let call = root_call(cluster, request);
     cluster.submit(member, CallOrigin::Observer, call);
 }
 
 /// Builds a call with root's credentials.
-pub fn root_call(cluster: &Cluster, request: Request) -> Call {
+pub(crate) fn root_call(cluster: &Cluster, request: Request) -> Call {
     let credentials = identity::root_credentials(cluster);
     Call { caller: Caller::Client { needs_leader: false, credentials }, request }
 }
 
 /// Reads from a learner that is not ready yet. Planned clients avoid learners.
-pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
+pub(crate) fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
     let is_early = |it: &mut Running| !it.waiters.is_ready() && it.waiters.is_empty();
     if cluster.hosts[member].running().is_some_and(is_early) {
         let range = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
@@ -88,7 +88,7 @@ fn hashed_revision(cluster: &Cluster, member: usize, rng: KeyedRng) -> i64 {
     if back < 6 { 0 } else { (newest - back).max(0) }
 }
 
-pub fn request_downgrade(cluster: &mut Cluster, member: usize, interval: u64) {
+pub(crate) fn request_downgrade(cluster: &mut Cluster, member: usize, interval: u64) {
     let Some(store) = cluster.hosts[member].store() else { return };
     let previous = store.version().release.previous();
     let previous = previous.map_or_else(String::new, |release| {
@@ -114,7 +114,7 @@ fn send_downgrade(cluster: &mut Cluster, member: usize, action: DowngradeAction,
 }
 
 /// Cancels the downgrade in progress according to the member's store, if any.
-pub fn cancel_downgrade(cluster: &mut Cluster, member: usize) {
+pub(crate) fn cancel_downgrade(cluster: &mut Cluster, member: usize) {
     let store = cluster.hosts[member].store();
     if store.is_some_and(|store| store.version().target.is_some()) {
         send_downgrade(cluster, member, DowngradeAction::Cancel, String::new());

@@ -19,7 +19,7 @@ use crate::cluster::router::CallOrigin;
 const KEYS: u64 = 12;
 
 /// Occasionally sends a range probe alongside client call `number`.
-pub fn probe_sometimes(
+pub(crate) fn probe_sometimes(
     cluster: &mut Cluster,
     checker: &mut dyn Checker,
     member: usize,
@@ -46,7 +46,7 @@ pub fn probe_sometimes(
 }
 
 /// Generates a range request with random options.
-pub fn draw(rng: KeyedRng, newest: i64) -> RangeRequest {
+pub(crate) fn draw(rng: KeyedRng, newest: i64) -> RangeRequest {
     let number = |name: &str, below: u64| rng.named(name).below(below).cast_signed();
     let key = key_name(rng.named("key").below(KEYS) as u8);
     let range_end = match number("end", 6) {
@@ -77,7 +77,7 @@ pub fn draw(rng: KeyedRng, newest: i64) -> RangeRequest {
 }
 
 /// Generates up to two compares, using revisions close to `newest`.
-pub fn draw_compares(rng: KeyedRng, newest: i64) -> Vec<Compare> {
+pub(crate) fn draw_compares(rng: KeyedRng, newest: i64) -> Vec<Compare> {
     let one = |number| {
         let rng = rng.of(number);
         let below = |name: &str, bound: u64| rng.named(name).below(bound);

@@ -13,13 +13,13 @@ use crate::cluster::{Cluster, values};
 
 /// The slow readers of a run.
 #[derive(Debug, Default)]
-pub struct SlowReads {
+pub(crate) struct SlowReads {
     count: u32,
 }
 
 impl SlowReads {
     /// Sometimes starts a reader alongside the call with this number.
-    pub fn start_sometimes(&mut self, cluster: &mut Cluster, call: u32) {
+    pub(crate) fn start_sometimes(&mut self, cluster: &mut Cluster, call: u32) {
         let every = cluster.plan.settings.slow_read_every;
         if every == 0 || cluster.timeline.phase != Phase::Safety {
             return;

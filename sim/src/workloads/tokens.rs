@@ -21,7 +21,12 @@ use crate::cluster::router::CallOrigin;
 const EXTRA_TOKEN_BASE: u32 = 100_000_000;
 
 /// After a successful Authenticate, reads with the new token from all other members.
-pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>, reply: &Reply) {
+pub(crate) fn use_new_token(
+    cluster: &mut Cluster,
+    member: usize,
+    call: ClientCall<'_>,
+    reply: &Reply,
+) {
     if !cluster.plan.settings.token_probes || !matches!(reply, Reply::Auth(_)) {
         return;
     }
@@ -42,7 +47,7 @@ pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>,
 
 /// Authenticates a user on each member while that user's password is being changed. In either log
 /// order, the old password must stop being valid (AU-18).
-pub fn race_password_change(cluster: &mut Cluster, number: u32, request: &Request) {
+pub(crate) fn race_password_change(cluster: &mut Cluster, number: u32, request: &Request) {
     let Request::Auth(AuthCommand { change: Some(Change::UserChangePassword(change)) }) = request
     else {
         return;
@@ -57,7 +62,7 @@ pub fn race_password_change(cluster: &mut Cluster, number: u32, request: &Reques
 
 /// Reports to the checker if a member rejected a token that it knows. The lookup refreshes the
 /// token's TTL, so the checker cannot do it.
-pub fn report_rejected_token(
+pub(crate) fn report_rejected_token(
     cluster: &mut Cluster,
     checker: &mut dyn Checker,
     member: usize,
@@ -74,7 +79,7 @@ pub fn report_rejected_token(
 }
 
 /// Reads with a JWT as soon as Authenticate has returned it.
-pub fn read_with_jwt(cluster: &mut Cluster, member: usize, result: &CallResult) {
+pub(crate) fn read_with_jwt(cluster: &mut Cluster, member: usize, result: &CallResult) {
     let Ok(Response::LoggedIn(_, login)) = result else { return };
     let number = login.user.strip_prefix('u').and_then(|number| number.parse().ok());
     let (Some(number), Some(revision)) = (number, login.revision) else {
@@ -86,6 +91,6 @@ pub fn read_with_jwt(cluster: &mut Cluster, member: usize, result: &CallResult) 
     cluster.submit(member, CallOrigin::Signed(number, revision), call);
 }
 
-pub fn signed_read() -> RangeRequest {
+pub(crate) fn signed_read() -> RangeRequest {
     RangeRequest { key: key_name(0), ..RangeRequest::default() }
 }

@@ -16,7 +16,7 @@ const REQUEST_ONE_IN: u64 = 3;
 const EXPIRY_GRID_MS: i64 = 500;
 
 /// Occasionally sends a v2 write, read or wait alongside client call `number`.
-pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+pub(crate) fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let rng = cluster.keyed_rng("v2").of(u64::from(number));
     if !cluster.plan.settings.v2_requests || rng.below(REQUEST_ONE_IN) > 0 {
         return;
@@ -42,13 +42,13 @@ fn path(rng: KeyedRng) -> String {
     paths[rng.named("path").below(8) as usize].to_owned()
 }
 
-pub fn draw_get(rng: KeyedRng) -> V2Get {
+pub(crate) fn draw_get(rng: KeyedRng) -> V2Get {
     let recursive = rng.named("recursive").below(2) == 0;
     V2Get { path: path(rng), recursive, serializable: rng.named("local").below(2) == 0 }
 }
 
 /// Generates a wait, often for all keys, and usually from a recent index.
-pub fn draw_wait(rng: KeyedRng, newest: u64) -> V2Wait {
+pub(crate) fn draw_wait(rng: KeyedRng, newest: u64) -> V2Wait {
     let since = match rng.named("since").below(6) {
         5 => 0,
         back => newest.saturating_sub(back).max(1),

@@ -22,7 +22,7 @@ const FAULTS: [(&str, &[Counter]); 7] = [
 
 /// The totals of several runs.
 #[derive(Default)]
-pub struct Coverage {
+pub(crate) struct Coverage {
     runs: u64,
     failed: usize,
     simulated: Micros,
@@ -37,7 +37,7 @@ impl From<&Tally> for Coverage {
 }
 
 impl Coverage {
-    pub fn add(&mut self, outcome: &Outcome) {
+    pub(crate) fn add(&mut self, outcome: &Outcome) {
         self.runs += 1;
         self.failed += usize::from(outcome.verdict.is_err());
         self.simulated += outcome.simulated;
@@ -45,7 +45,7 @@ impl Coverage {
     }
 
     /// Writes directly to stderr, because the test harness hides a passing test's `eprintln!`.
-    pub fn report(&self, subject: &str) {
+    pub(crate) fn report(&self, subject: &str) {
         let Self { runs, failed, simulated, counters } = self;
         let faults = FAULTS.map(|(name, kinds)| {
             let count: u64 = kinds.iter().map(|kind| counters.get(*kind)).sum();

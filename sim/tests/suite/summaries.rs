@@ -12,13 +12,13 @@ use quorate_testkit::worlds::World;
 const UNFENCED: &str = "../traces/seen/a_lock_without_fencing.plan";
 
 /// Returns the exit code, the output and the warnings.
-pub fn simulator(args: &[&str]) -> (i32, String, String) {
+pub(crate) fn simulator(args: &[&str]) -> (i32, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim")).args(args).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-pub fn file(name: &str, bytes: &[u8]) -> String {
+pub(crate) fn file(name: &str, bytes: &[u8]) -> String {
     let path = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
     fs::write(&path, bytes).unwrap();
     path

@@ -27,7 +27,7 @@ const CATEGORIES: [(&str, &str); 10] = [
 ];
 
 /// Returns the category of a line, given without its time and its member or client.
-pub fn of(text: &str, lane: Option<usize>, members: usize) -> &'static str {
+pub(crate) fn of(text: &str, lane: Option<usize>, members: usize) -> &'static str {
     let begins = |prefixes: &str| prefixes.split('|').any(|prefix| text.starts_with(prefix));
     match lane {
         Some(lane) if lane < members => {

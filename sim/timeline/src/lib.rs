@@ -30,9 +30,7 @@ mod spans;
 use serde_json::{Value, json};
 
 use self::lines::Events;
-#[doc(hidden)]
 pub use self::logs::{Change, Log, table};
-#[doc(hidden)]
 pub use self::numbers::numbers;
 
 /// A time in microseconds.
@@ -41,10 +39,8 @@ type Micros = u64;
 const SECOND: Micros = 1_000_000;
 const PAGE: &str = include_str!("../web/page.html");
 /// The page's style sheet.
-#[doc(hidden)]
 pub const STYLE: &str = include_str!("../web/style.css");
 /// The scripts that the playground shares, in order of execution.
-#[doc(hidden)]
 pub const SCRIPTS: [&str; 4] = [
     include_str!("../web/data.js"),
     include_str!("../web/layout.js"),
@@ -53,7 +49,6 @@ pub const SCRIPTS: [&str; 4] = [
 ];
 
 /// The events of a run. Lanes are numbered from 0, members first.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Story {
     events: Events,
@@ -65,6 +60,7 @@ pub struct Story {
 }
 
 impl Story {
+    /// Starts an empty story of this many members.
     #[must_use]
     pub fn new(members: usize) -> Self {
         let (logs, changes) = (vec![Log::default(); members], Vec::new());
@@ -115,7 +111,6 @@ impl Story {
 }
 
 /// Renders a page from JSON objects, whose fields it merges. `origin` tells how to reproduce the run.
-#[doc(hidden)]
 #[must_use]
 pub fn page(origin: &str, parts: impl IntoIterator<Item = Value>) -> String {
     let fields = parts.into_iter().filter_map(|part| part.as_object().cloned()).flatten();

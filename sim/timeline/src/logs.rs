@@ -5,11 +5,13 @@ const MAX_COLUMNS: u64 = 10;
 const MAX_WIDTH: usize = 118;
 
 /// A member's state, as far as a table shows it.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Log {
+    /// Its role, or why it has none.
     pub role: &'static str,
+    /// Its current term.
     pub term: u64,
+    /// Its commit index.
     pub commit: u64,
     /// The last index in its snapshot, which the entries follow.
     pub base: u64,
@@ -18,7 +20,6 @@ pub struct Log {
 }
 
 /// A new state of a log, without the entries that it keeps.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Change {
     /// The first index that may have changed.
@@ -28,11 +29,13 @@ pub struct Change {
 }
 
 impl Log {
+    /// Returns the index of the last entry.
     #[must_use]
     pub fn last_index(&self) -> u64 {
         self.base + self.entries.len() as u64
     }
 
+    /// Returns the term and content of the entry at `index`, if the log has it.
     #[must_use]
     pub fn entry(&self, index: u64) -> Option<&(u64, String)> {
         self.entries.get(usize::try_from(index.checked_sub(self.base + 1)?).ok()?)
@@ -47,6 +50,7 @@ impl Log {
         }
     }
 
+    /// Moves to the state that a change describes.
     pub fn apply(&mut self, Change { first, log }: &Change) {
         let mut entries = std::mem::take(&mut self.entries);
         entries.truncate(first.saturating_sub(self.base + 1) as usize);

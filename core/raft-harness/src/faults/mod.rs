@@ -4,7 +4,7 @@ mod model;
 
 use quorate_raft::{Envelope, NodeId, Random};
 
-pub use self::model::{PARTS, Part, Stalls, Wire, one_in};
+pub(crate) use self::model::{PARTS, Part, Stalls, Wire, one_in};
 
 /// A replay prints only the messages that arrive.
 fn on_lost(_: &Envelope) {}

@@ -1,7 +1,7 @@
 //! Stalled threads, and lost, delayed or duplicated messages. Node IDs start at 1.
 //!
-//! `quorate-testkit` compiles this file too, for the core's messages. Its released types cannot
-//! become generic, so the parent module supplies the message type.
+//! `quorate-testkit` compiles this file too, so that the harness need not export it. The parent module
+//! supplies the message type.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
@@ -10,7 +10,7 @@ use super::{Envelope, NodeId, Random, on_lost};
 
 /// A component of a node that can stall.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Part {
+pub(crate) enum Part {
     Clock,
     /// The WAL writer.
     Log,
@@ -21,15 +21,16 @@ pub enum Part {
     Snapshots,
 }
 
-pub const PARTS: [Part; 5] = [Part::Clock, Part::Log, Part::Store, Part::Storage, Part::Snapshots];
+pub(crate) const PARTS: [Part; 5] =
+    [Part::Clock, Part::Log, Part::Store, Part::Storage, Part::Snapshots];
 
 /// The stalled components, by zero-based node index.
 #[derive(Default)]
-pub struct Stalls(pub(super) BTreeSet<(usize, Part)>);
+pub(crate) struct Stalls(pub(super) BTreeSet<(usize, Part)>);
 
 /// The network between all nodes.
 #[derive(Default)]
-pub struct Wire {
+pub(crate) struct Wire {
     /// The messages in flight, oldest first.
     pub queue: VecDeque<Envelope>,
     /// Delayed or duplicated messages that may still be delivered.
@@ -37,13 +38,13 @@ pub struct Wire {
     partitions: BTreeSet<(NodeId, NodeId)>,
 }
 
-pub fn one_in(random: &mut Random, count: u64) -> bool {
+pub(crate) fn one_in(random: &mut Random, count: u64) -> bool {
     random.below(count) == 0
 }
 
 impl Stalls {
     /// Stalls about a tenth of the components, and resumes about half of the others.
-    pub fn disturb(&mut self, random: &mut Random, nodes: usize) {
+    pub(crate) fn disturb(&mut self, random: &mut Random, nodes: usize) {
         for stall in (0..nodes).flat_map(|at| PARTS.map(|part| (at, part))) {
             if one_in(random, 10) {
                 self.0.insert(stall);
@@ -53,22 +54,22 @@ impl Stalls {
         }
     }
 
-    pub fn has(&self, at: usize, part: Part) -> bool {
+    pub(crate) fn has(&self, at: usize, part: Part) -> bool {
         self.0.contains(&(at, part))
     }
 }
 
 impl Wire {
-    pub fn partition(&mut self, one: NodeId, other: NodeId) {
+    pub(crate) fn partition(&mut self, one: NodeId, other: NodeId) {
         self.partitions.extend([(one, other), (other, one)]);
     }
 
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.partitions.clear();
     }
 
     /// Usually heals all partitions, and may then isolate `node` in either or both directions.
-    pub fn disturb(&mut self, random: &mut Random, node: NodeId, nodes: usize) {
+    pub(crate) fn disturb(&mut self, random: &mut Random, node: NodeId, nodes: usize) {
         if !one_in(random, 3) {
             self.heal();
         }
@@ -83,7 +84,7 @@ impl Wire {
 
     /// Returns the next message or a delayed one. Returns `None` if it is lost or the queue is
     /// empty.
-    pub fn next(&mut self, random: &mut Random) -> Option<Envelope> {
+    pub(crate) fn next(&mut self, random: &mut Random) -> Option<Envelope> {
         let envelope = if !self.delayed.is_empty() && one_in(random, 40) {
             self.delayed.swap_remove(random.below(self.delayed.len() as u64) as usize)
         } else {
@@ -100,7 +101,7 @@ impl Wire {
     }
 
     /// Holds a message for delivery at an arbitrary later time.
-    pub fn hold(&mut self, envelope: Envelope) {
+    pub(crate) fn hold(&mut self, envelope: Envelope) {
         self.delayed.push(envelope);
     }
 }

@@ -29,16 +29,16 @@ struct Deferred<E> {
 }
 
 impl<E: LogEntry> Backpressure<E> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { deferred: None, is_paused: false }
     }
 
-    pub fn has_deferred(&self) -> bool {
+    pub(crate) fn has_deferred(&self) -> bool {
         self.deferred.is_some()
     }
 
     /// Takes a request that the follower has no capacity for.
-    pub fn defer(&mut self, term: Term, request: AppendEntries<E>) {
+    pub(crate) fn defer(&mut self, term: Term, request: AppendEntries<E>) {
         let AppendEntries { prev_log, entries, commit_only, .. } = request;
         if !commit_only {
             let latest = entries.last().map_or(prev_log, E::id);
@@ -50,7 +50,7 @@ impl<E: LogEntry> Backpressure<E> {
 
     /// Handles the deferred request as a delayed message. If later requests were dropped, rejects
     /// the most recent one, which makes the leader resend them immediately.
-    pub fn resume<M>(&mut self, node: &mut Node<E, M>) {
+    pub(crate) fn resume<M>(&mut self, node: &mut Node<E, M>) {
         let Some(Deferred { term, prev_log, entries, latest }) = self.deferred.take() else {
             return;
         };

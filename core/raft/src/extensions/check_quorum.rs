@@ -13,11 +13,11 @@ pub(crate) struct QuorumCheck {
 }
 
 impl QuorumCheck {
-    pub fn new(last_index: Index) -> Self {
+    pub(crate) fn new(last_index: Index) -> Self {
         Self { elapsed: Ticks(0), last_index }
     }
 
-    pub fn tick<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn tick<E: LogEntry, M>(node: &mut Node<E, M>) {
         let Role::Leader(leader) = &mut node.role else { return };
         leader.quorum_check.elapsed.0 += 1;
         if leader.quorum_check.elapsed < node.config.election_timeout {

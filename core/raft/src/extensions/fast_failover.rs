@@ -28,7 +28,7 @@ struct Evidence {
 
 impl FastFailover {
     /// Records the evidence if `peer` is this node's leader. Turns are in order of ID.
-    pub fn suspect<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, peer: NodeId) {
+    pub(crate) fn suspect<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, peer: NodeId) {
         if node.leader_id == Some(peer) && !node.is_leader() {
             let rank = node.membership().voters().filter(|id| *id != peer && *id < node.id());
             let wait = turns(node, rank.count());
@@ -39,7 +39,7 @@ impl FastFailover {
 
     /// Follows `sender` again if it is the suspected leader.
     #[inline]
-    pub fn cancel<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, sender: NodeId) {
+    pub(crate) fn cancel<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, sender: NodeId) {
         if let Some(evidence) = self.0.take_if(|evidence| evidence.leader == sender)
             && evidence.term == node.current_term
         {
@@ -50,7 +50,7 @@ impl FastFailover {
 
     /// Requests pre-votes in each of this node's turns, because other voters may get their evidence
     /// later. Stops at a new term, or at the tick that completes the election timeout.
-    pub fn tick<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, eligible: bool) {
+    pub(crate) fn tick<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, eligible: bool) {
         if !node.outbox.is_hard_state_durable() {
             return; // The election timer waits for the disk too.
         }
@@ -66,7 +66,7 @@ impl FastFailover {
 
     /// Withdraws in favor of a pre-candidate with a more up-to-date log, or with an equal log and
     /// a lower ID. Turns can coincide, because each voter counts from its own evidence.
-    pub fn yield_to<E: LogEntry, M>(
+    pub(crate) fn yield_to<E: LogEntry, M>(
         &mut self,
         node: &mut Node<E, M>,
         rival: NodeId,

@@ -15,7 +15,7 @@ pub(crate) struct Inflights {
 }
 
 impl Inflights {
-    pub fn new(limits: &Limits) -> Self {
+    pub(crate) fn new(limits: &Limits) -> Self {
         Self {
             requests: VecDeque::new(),
             bytes: 0,
@@ -24,20 +24,20 @@ impl Inflights {
         }
     }
 
-    pub fn max_bytes(&self) -> usize {
+    pub(crate) fn max_bytes(&self) -> usize {
         self.max_bytes
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.requests.len() >= self.max_requests || self.bytes >= self.max_bytes
     }
 
     #[inline]
-    pub fn add(&mut self, last: Index, bytes: usize) {
+    pub(crate) fn add(&mut self, last: Index, bytes: usize) {
         assert!(self.requests.len() < self.max_requests, "too many requests in flight");
         self.requests.push_back((last, bytes));
         self.bytes += bytes;
@@ -45,14 +45,14 @@ impl Inflights {
 
     /// Removes the requests that an acknowledgment of `index` covers.
     #[inline]
-    pub fn free_through(&mut self, index: Index) {
+    pub(crate) fn free_through(&mut self, index: Index) {
         while let Some((_, bytes)) = self.requests.pop_front_if(|(last, _)| *last <= index) {
             self.bytes -= bytes;
         }
         assert!(!self.is_empty() || self.bytes == 0, "an empty window has {} bytes", self.bytes);
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.requests.clear();
         self.bytes = 0;
     }

@@ -17,21 +17,21 @@ pub(crate) struct LogRepair {
 }
 
 impl LogRepair {
-    pub fn new(lost_through: Option<LogId>) -> Self {
+    pub(crate) fn new(lost_through: Option<LogId>) -> Self {
         Self { lost_through }
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.lost_through.is_none()
     }
 
     /// Returns the entry to compare candidates with. For an intact log, that is `last_log`.
-    pub fn last_acknowledged(&self, last_log: LogId) -> LogId {
+    pub(crate) fn last_acknowledged(&self, last_log: LogId) -> LogId {
         self.lost_through.filter(|lost| lost.is_as_recent_as(last_log)).unwrap_or(last_log)
     }
 
     /// Completes the repair once the durable log is as up-to-date as the lost one.
-    pub fn persisted(&mut self, log: &Log<impl LogEntry>) {
+    pub(crate) fn persisted(&mut self, log: &Log<impl LogEntry>) {
         let index = log.durable_index();
         self.lost_through.take_if(|lost| {
             log.term(index).is_some_and(|term| LogId { index, term }.is_as_recent_as(*lost))

@@ -24,7 +24,7 @@ pub(crate) struct Removal {
 impl Removal {
     /// Notes a request for a vote or a pre-vote. Every role does so, because the request may depose
     /// the leader.
-    pub fn observe_candidate<E: LogEntry, M>(node: &mut Node<E, M>, id: NodeId) {
+    pub(crate) fn observe_candidate<E: LogEntry, M>(node: &mut Node<E, M>, id: NodeId) {
         if node.config.retire_removed_nodes && node.removal.departing.len() < MAX_DEPARTING {
             Self::add(node, id);
         }
@@ -32,7 +32,7 @@ impl Removal {
 
     /// Makes a learner without a leader contact the voters, once per election timeout. It requests
     /// a pre-vote for an empty log, which changes no state, and ignores the responses.
-    pub fn tick_learner<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn tick_learner<E: LogEntry, M>(node: &mut Node<E, M>) {
         if node.config.retire_removed_nodes
             && node.leader_id.is_none()
             && node.election_elapsed() == Ticks(1)
@@ -48,7 +48,7 @@ impl Removal {
     }
 
     /// Notes the nodes that an uncommitted change removes, or leaves them to another leader.
-    pub fn update<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn update<E: LogEntry, M>(node: &mut Node<E, M>) {
         if !node.config.retire_removed_nodes || node.leader_id.is_none() {
             return;
         }
@@ -67,7 +67,7 @@ impl Removal {
     }
 
     /// Once the leader's membership is committed, announces that to the nodes outside it.
-    pub fn finish<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn finish<E: LogEntry, M>(node: &mut Node<E, M>) {
         let Some(noop_index) = node.noop_index() else { return };
         // An entry of this term also replaces any uncommitted membership that a node still holds.
         let leader_commit = node.log.membership_index().max(noop_index);

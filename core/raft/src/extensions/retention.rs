@@ -31,16 +31,16 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    pub fn new(checkpoint: Index) -> Self {
+    pub(crate) fn new(checkpoint: Index) -> Self {
         Self { checkpoint }
     }
 
-    pub fn checkpointed(&mut self, index: Index) {
+    pub(crate) fn checkpointed(&mut self, index: Index) {
         self.checkpoint = self.checkpoint.max(index);
     }
 
     /// Evicts and compacts what is no longer needed. Returns the log's base if it moved.
-    pub fn compact<E: LogEntry, M>(&self, node: &mut Node<E, M>) -> Option<LogId> {
+    pub(crate) fn compact<E: LogEntry, M>(&self, node: &mut Node<E, M>) -> Option<LogId> {
         let (limits, applied) = (node.config.limits, node.last_applied);
         let tail = Index(applied.0.saturating_sub(limits.trailing_entries))
             .max(node.log.tail(applied, MAX_TRAILING_BYTES));

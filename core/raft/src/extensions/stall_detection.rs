@@ -23,7 +23,7 @@ pub(crate) struct StallDetector {
 }
 
 impl StallDetector {
-    pub fn tick<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn tick<E: LogEntry, M>(node: &mut Node<E, M>) {
         let Role::Leader(leader) = &mut node.role else { return };
         let (stalls, applied) = (&mut leader.stalls, node.last_applied);
         stalls.disk.tick(node.log.durable_index(), node.log.commit_index());
@@ -44,14 +44,14 @@ impl StallDetector {
         }
     }
 
-    pub fn apply_progressed<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn apply_progressed<E: LogEntry, M>(node: &mut Node<E, M>) {
         if let Role::Leader(leader) = &mut node.role {
             leader.stalls.apply = Wait::default();
         }
     }
 
     #[inline]
-    pub fn is_stalled(&self, config: &Config) -> bool {
+    pub(crate) fn is_stalled(&self, config: &Config) -> bool {
         self.longest_wait() >= 2 * config.election_timeout.0
     }
 

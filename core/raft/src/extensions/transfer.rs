@@ -19,7 +19,7 @@ pub(crate) struct Transfer {
 
 impl Transfer {
     /// Starts a transfer, replacing one to a different target.
-    pub fn start<E: LogEntry, M>(node: &mut Node<E, M>, target: NodeId) {
+    pub(crate) fn start<E: LogEntry, M>(node: &mut Node<E, M>, target: NodeId) {
         assert!(node.membership().is_voter(target), "{target} is not a voter and cannot lead");
         if let Role::Leader(leader) = &mut node.role
             && target != node.config.id
@@ -29,7 +29,7 @@ impl Transfer {
         }
     }
 
-    pub fn tick<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn tick<E: LogEntry, M>(node: &mut Node<E, M>) {
         let Role::Leader(leader) = &mut node.role else { return };
         let Some(transfer) = &mut leader.transfer else { return };
         transfer.elapsed.0 += 1;
@@ -41,7 +41,7 @@ impl Transfer {
     }
 
     /// Sends TimeoutNow once the target has the entire log.
-    pub fn send_timeout_now<E: LogEntry, M>(node: &mut Node<E, M>) {
+    pub(crate) fn send_timeout_now<E: LogEntry, M>(node: &mut Node<E, M>) {
         let Role::Leader(leader) = &mut node.role else { return };
         let Some(transfer) = &mut leader.transfer else { return };
         let target = transfer.target;
@@ -54,7 +54,7 @@ impl Transfer {
 
     /// Starts an election at the leader's request. Skips pre-vote, which the other followers would
     /// deny because they still hear from that leader.
-    pub fn handle_timeout_now<E: LogEntry, M>(node: &mut Node<E, M>, from: NodeId) {
+    pub(crate) fn handle_timeout_now<E: LogEntry, M>(node: &mut Node<E, M>, from: NodeId) {
         if node.leader_id == Some(from) {
             node.become_candidate();
         }

@@ -155,7 +155,7 @@ impl ReadRounds {
 
     /// Returns the round to send, if reads need a heartbeat or the periodic one `is_due`.
     #[inline]
-    pub fn next_heartbeat(&mut self, is_due: bool) -> Option<u64> {
+    pub(crate) fn next_heartbeat(&mut self, is_due: bool) -> Option<u64> {
         if is_due {
             self.fastest.clear();
         }
@@ -163,24 +163,24 @@ impl ReadRounds {
     }
 
     /// Whether the next heartbeat goes to every follower.
-    pub fn is_broadcast(&self) -> bool {
+    pub(crate) fn is_broadcast(&self) -> bool {
         self.fastest.is_empty()
     }
 
     /// Whether the next heartbeat goes to `follower`.
     #[inline]
-    pub fn targets(&self, follower: NodeId) -> bool {
+    pub(crate) fn targets(&self, follower: NodeId) -> bool {
         self.is_broadcast() || self.fastest.contains(&follower) != self.is_overdue
     }
 
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         if !self.in_flight.is_empty() && !self.is_broadcast() && !self.is_overdue {
             self.is_overdue = true;
             self.needs_heartbeat = true;
         }
     }
 
-    pub fn pending(&self) -> usize {
+    pub(crate) fn pending(&self) -> usize {
         self.in_flight.len() + self.queued.len()
     }
 }

@@ -31,22 +31,22 @@ enum Phase {
 
 impl CatchUp {
     /// Starts retaining entries for a follower that no longer needs `stream`.
-    pub fn start(&mut self, stream: &SnapshotStream, match_index: Index) {
+    pub(crate) fn start(&mut self, stream: &SnapshotStream, match_index: Index) {
         self.delivered = (match_index >= stream.index()).then_some(stream.id());
         self.phase = Some(Phase::BeforeTail { snapshot_bytes: stream.bytes_read() });
     }
 
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.phase = None;
     }
 
-    pub fn has_reached_tail(&self) -> bool {
+    pub(crate) fn has_reached_tail(&self) -> bool {
         matches!(self.phase, Some(Phase::ReachedTail))
     }
 
     /// If the follower is catching up, returns how many log bytes its snapshot justifies retaining.
     #[inline]
-    pub fn update_allowance(&mut self, reached_tail: bool) -> Option<u64> {
+    pub(crate) fn update_allowance(&mut self, reached_tail: bool) -> Option<u64> {
         let phase = self.phase.as_mut()?;
         if reached_tail {
             *phase = Phase::ReachedTail;
@@ -57,24 +57,24 @@ impl CatchUp {
         }
     }
 
-    pub fn back_off(&mut self, election_timeout: Ticks) {
+    pub(crate) fn back_off(&mut self, election_timeout: Ticks) {
         self.backoff = Ticks(election_timeout.0 << self.rejections.min(MAX_DOUBLINGS));
         self.rejections = self.rejections.saturating_add(1);
     }
 
-    pub fn reset_backoff(&mut self) {
+    pub(crate) fn reset_backoff(&mut self) {
         self.rejections = 0;
     }
 
-    pub fn cancel_backoff(&mut self) {
+    pub(crate) fn cancel_backoff(&mut self) {
         (self.backoff, self.rejections) = (Ticks(0), 0);
     }
 
-    pub fn is_backing_off(&self) -> bool {
+    pub(crate) fn is_backing_off(&self) -> bool {
         self.backoff > Ticks(0)
     }
 
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         self.backoff.0 = self.backoff.0.saturating_sub(1);
     }
 }

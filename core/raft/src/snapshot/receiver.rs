@@ -65,13 +65,13 @@ struct Source {
 }
 
 impl SnapshotReceiver {
-    pub fn new(recover_from: Option<Vec<NodeId>>) -> Self {
+    pub(crate) fn new(recover_from: Option<Vec<NodeId>>) -> Self {
         let recovery = recover_from.map(Recovery::new);
         Self { state: State::Idle, started: 0, rejected: None, recovery }
     }
 
     /// Accepts a chunk from the leader, unless the log already covers the snapshot.
-    pub fn handle_install_snapshot<E: LogEntry, M>(
+    pub(crate) fn handle_install_snapshot<E: LogEntry, M>(
         &mut self,
         node: &mut Node<E, M>,
         from: NodeId,
@@ -99,7 +99,7 @@ impl SnapshotReceiver {
     }
 
     /// Accepts a chunk of the requested snapshot. A transfer from the leader takes precedence.
-    pub fn handle_recovery_chunk<E: LogEntry, M>(
+    pub(crate) fn handle_recovery_chunk<E: LogEntry, M>(
         &mut self,
         node: &mut Node<E, M>,
         from: NodeId,
@@ -171,7 +171,7 @@ impl SnapshotReceiver {
         self.state = State::Receiving(download);
     }
 
-    pub fn chunk_written<E: LogEntry, M>(
+    pub(crate) fn chunk_written<E: LogEntry, M>(
         &mut self,
         node: &mut Node<E, M>,
         id: IncomingId,
@@ -229,20 +229,20 @@ impl SnapshotReceiver {
     }
 
     /// Returns the log's new base if no write records it yet.
-    pub fn unwritten_base(&self) -> Option<LogId> {
+    pub(crate) fn unwritten_base(&self) -> Option<LogId> {
         let State::Resetting { snapshot, write: None } = self.state else { return None };
         Some(snapshot)
     }
 
     /// Notes that write `number` includes the [unwritten base](Self::unwritten_base), if any.
-    pub fn begin_write(&mut self, number: u64) {
+    pub(crate) fn begin_write(&mut self, number: u64) {
         if let State::Resetting { write: write @ None, .. } = &mut self.state {
             *write = Some(number);
         }
     }
 
     /// Starts the installation once the log's new base is durable.
-    pub fn persisted<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, number: u64) {
+    pub(crate) fn persisted<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, number: u64) {
         if let State::Resetting { snapshot, write: Some(write) } = self.state
             && write <= number
         {
@@ -251,17 +251,17 @@ impl SnapshotReceiver {
         }
     }
 
-    pub fn is_installing(&self, snapshot: LogId) -> bool {
+    pub(crate) fn is_installing(&self, snapshot: LogId) -> bool {
         self.state == State::Installing(snapshot)
     }
 
-    pub fn installed<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, snapshot: LogId) {
+    pub(crate) fn installed<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, snapshot: LogId) {
         self.state = State::Idle;
         node.outbox.schedule(SnapshotTask::Delete(snapshot));
     }
 
     /// Aborts a transfer that the log has overtaken, as happens when a new leader sends entries.
-    pub fn abort_if_obsolete<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
+    pub(crate) fn abort_if_obsolete<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
         if let State::Receiving(download) = &self.state
             && !self.is_recovering()
             && download.snapshot.index <= node.log.commit_index()
@@ -278,7 +278,7 @@ impl SnapshotReceiver {
     }
 
     /// During recovery, requests a snapshot from the next node if the current one is silent.
-    pub fn tick<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
+    pub(crate) fn tick<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
         let Some(recovery) = &mut self.recovery else { return };
         let has_started = self.state != State::Idle;
         let Some(retry) = recovery.tick(node.config.election_timeout, has_started) else { return };
@@ -295,7 +295,7 @@ impl SnapshotReceiver {
         }
     }
 
-    pub fn report_transit(&mut self, peer: NodeId, transit: Option<Transit>) {
+    pub(crate) fn report_transit(&mut self, peer: NodeId, transit: Option<Transit>) {
         let Some(recovery) = &mut self.recovery else { return };
         // The leader's own transfer may have replaced the requested one.
         let sender = match self.state {
@@ -305,11 +305,11 @@ impl SnapshotReceiver {
         recovery.report_transit(peer, sender == Some(peer), transit);
     }
 
-    pub fn report_down(&mut self, peer: NodeId) {
+    pub(crate) fn report_down(&mut self, peer: NodeId) {
         self.recovery.iter_mut().for_each(|recovery| recovery.report_down(peer));
     }
 
-    pub fn allow_recovery_source(&mut self, id: NodeId, allowed: bool) {
+    pub(crate) fn allow_recovery_source(&mut self, id: NodeId, allowed: bool) {
         if let Some(recovery) = &mut self.recovery {
             recovery.allow_source(id, allowed);
         }
@@ -321,16 +321,16 @@ impl SnapshotReceiver {
         }
     }
 
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         matches!(self.state, State::Idle)
     }
 
-    pub fn is_recovering(&self) -> bool {
+    pub(crate) fn is_recovering(&self) -> bool {
         self.recovery.is_some()
     }
 
     /// Whether the state machine must be given a snapshot before any more entries.
-    pub fn blocks_apply(&self) -> bool {
+    pub(crate) fn blocks_apply(&self) -> bool {
         self.is_recovering() || matches!(self.state, State::Resetting { .. })
     }
 }

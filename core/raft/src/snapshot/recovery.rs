@@ -42,7 +42,7 @@ pub(super) struct Recovery {
 }
 
 impl Recovery {
-    pub fn new(peers: Vec<NodeId>) -> Self {
+    pub(crate) fn new(peers: Vec<NodeId>) -> Self {
         Self {
             peers,
             excluded: BTreeSet::new(),
@@ -55,11 +55,11 @@ impl Recovery {
         }
     }
 
-    pub fn source(&self) -> Option<NodeId> {
+    pub(crate) fn source(&self) -> Option<NodeId> {
         self.source
     }
 
-    pub fn allow_source(&mut self, id: NodeId, allowed: bool) {
+    pub(crate) fn allow_source(&mut self, id: NodeId, allowed: bool) {
         if allowed {
             self.excluded.remove(&id);
             // The initial list may come from a lagging node, and lack the only one with the state.
@@ -71,15 +71,20 @@ impl Recovery {
         }
     }
 
-    pub fn reset_timer(&mut self) {
+    pub(crate) fn reset_timer(&mut self) {
         self.elapsed = Ticks(0);
     }
 
-    pub fn report_down(&mut self, peer: NodeId) {
+    pub(crate) fn report_down(&mut self, peer: NodeId) {
         self.down.insert(peer);
     }
 
-    pub fn report_transit(&mut self, peer: NodeId, is_source: bool, transit: Option<Transit>) {
+    pub(crate) fn report_transit(
+        &mut self,
+        peer: NodeId,
+        is_source: bool,
+        transit: Option<Transit>,
+    ) {
         let responds = transit.is_some_and(|transit| !transit.is_stalled);
         if responds {
             self.down.remove(&peer);
@@ -92,7 +97,7 @@ impl Recovery {
     }
 
     /// Returns whether it is time for another request.
-    pub fn tick(&mut self, election_timeout: Ticks, has_started: bool) -> Option<Retry> {
+    pub(crate) fn tick(&mut self, election_timeout: Ticks, has_started: bool) -> Option<Retry> {
         // A process that has exited cannot resume. If every peer refuses, suspect the network.
         let has_exited = core::mem::take(&mut self.has_alternative) && self.is_source_down;
         let transit = self.transit.take().filter(|_| !has_exited).unwrap_or_default();
@@ -110,7 +115,7 @@ impl Recovery {
     }
 
     /// Selects the next source in round-robin order.
-    pub fn next_source(&mut self) -> Option<NodeId> {
+    pub(crate) fn next_source(&mut self) -> Option<NodeId> {
         let current = self.peers.iter().position(|id| Some(*id) == self.source);
         let (before, after) = self.peers.split_at(current.map_or(0, |position| position + 1));
         self.source = after.iter().chain(before).find(|id| !self.excluded.contains(id)).copied();

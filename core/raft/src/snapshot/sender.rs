@@ -23,7 +23,7 @@ pub(crate) struct SnapshotSender {
 
 impl SnapshotSender {
     /// Starts or continues a transfer if follower `to` needs one.
-    pub fn send_snapshot<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, to: NodeId) {
+    pub(crate) fn send_snapshot<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, to: NodeId) {
         let Some(progress) = node.role.progress_mut(to) else { return };
         if progress.has_probe_in_transit() {
             return; // Its entries may make a snapshot unnecessary.
@@ -54,7 +54,7 @@ impl SnapshotSender {
     }
 
     /// Advances the transfer, or aborts it if the follower has lost earlier chunks.
-    pub fn handle_snapshot_ack<E: LogEntry, M>(
+    pub(crate) fn handle_snapshot_ack<E: LogEntry, M>(
         node: &mut Node<E, M>,
         from: NodeId,
         id: OutgoingId,
@@ -70,7 +70,7 @@ impl SnapshotSender {
     }
 
     /// Aborts the transfer and delays the next attempt.
-    pub fn handle_snapshot_rejected<E: LogEntry, M>(
+    pub(crate) fn handle_snapshot_rejected<E: LogEntry, M>(
         node: &mut Node<E, M>,
         from: NodeId,
         id: OutgoingId,
@@ -84,7 +84,7 @@ impl SnapshotSender {
     }
 
     /// Starts a transfer to a recovering node if this node's state machine is recent enough.
-    pub fn handle_recovery_request<E: LogEntry, M>(
+    pub(crate) fn handle_recovery_request<E: LogEntry, M>(
         &mut self,
         node: &Node<E, M>,
         from: NodeId,
@@ -100,7 +100,7 @@ impl SnapshotSender {
         }
     }
 
-    pub fn send_recovery_chunks<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
+    pub(crate) fn send_recovery_chunks<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
         for (&to, stream) in &mut self.recoveries {
             let id = stream.id();
             if let Some(offset) = stream.next_read() {
@@ -114,7 +114,7 @@ impl SnapshotSender {
     }
 
     /// Advances, completes or aborts the transfer to a recovering node.
-    pub fn handle_recovery_ack<E: LogEntry, M>(
+    pub(crate) fn handle_recovery_ack<E: LogEntry, M>(
         &mut self,
         node: &mut Node<E, M>,
         from: NodeId,
@@ -133,29 +133,29 @@ impl SnapshotSender {
         }
     }
 
-    pub fn abort_recoveries(&mut self, should_abort: impl Fn(&NodeId) -> bool) {
+    pub(crate) fn abort_recoveries(&mut self, should_abort: impl Fn(&NodeId) -> bool) {
         self.recoveries.retain(|to, _| !should_abort(to));
     }
 
-    pub fn report_transit(&mut self, peer: NodeId, transit: Option<Transit>) {
+    pub(crate) fn report_transit(&mut self, peer: NodeId, transit: Option<Transit>) {
         if let Some(stream) = self.recoveries.get_mut(&peer) {
             stream.transit = transit;
         }
     }
 
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         self.recoveries.retain(|_, stream| stream.tick(false).is_continue());
     }
 
     /// Passes a chunk to its stream, unless the transfer has ended in the meantime.
     /// Returns false if the stream did not request that chunk.
-    pub fn chunk_read(&mut self, role: &mut Role, id: OutgoingId, chunk: Chunk) -> bool {
+    pub(crate) fn chunk_read(&mut self, role: &mut Role, id: OutgoingId, chunk: Chunk) -> bool {
         let stream = self.streams(role).find(|stream| stream.id() == id);
         stream.is_none_or(|stream| stream.chunk_read(chunk).is_continue())
     }
 
     /// Releases the snapshot of every transfer that has ended, for whatever reason.
-    pub fn release_finished<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
+    pub(crate) fn release_finished<E: LogEntry, M>(&mut self, node: &mut Node<E, M>) {
         let active: Vec<_> = self.streams(&mut node.role).map(|stream| stream.id()).collect();
         for (id, to) in self.open.extract_if(.., |id, _| !active.contains(id)) {
             let delivered = node.progress(to).is_some_and(|it| it.catch_up.delivered == Some(id));
@@ -164,7 +164,7 @@ impl SnapshotSender {
     }
 
     /// Returns the number of open snapshots plus the number of recoveries being served.
-    pub fn pending(&self) -> usize {
+    pub(crate) fn pending(&self) -> usize {
         self.open.len() + self.recoveries.len()
     }
 

@@ -41,7 +41,7 @@ enum Stage {
 
 impl SnapshotStream {
     /// Starts the transfer of a snapshot that includes at least `min_index`.
-    pub fn new(id: OutgoingId, min_index: Index, config: &Config) -> Self {
+    pub(crate) fn new(id: OutgoingId, min_index: Index, config: &Config) -> Self {
         Self {
             id,
             index: min_index,
@@ -54,25 +54,25 @@ impl SnapshotStream {
         }
     }
 
-    pub fn id(&self) -> OutgoingId {
+    pub(crate) fn id(&self) -> OutgoingId {
         self.id
     }
 
     /// Returns the snapshot's last index, or a lower bound until the first chunk is read.
-    pub fn index(&self) -> Index {
+    pub(crate) fn index(&self) -> Index {
         self.index
     }
 
-    pub fn bytes_read(&self) -> u64 {
+    pub(crate) fn bytes_read(&self) -> u64 {
         self.bytes_read
     }
 
-    pub fn ends_at(&self, offset: u64) -> bool {
+    pub(crate) fn ends_at(&self, offset: u64) -> bool {
         self.stage == Stage::Done && self.bytes_read == offset
     }
 
     /// Returns the offset of a chunk that the driver should read now, once per chunk.
-    pub fn next_read(&mut self) -> Option<u64> {
+    pub(crate) fn next_read(&mut self) -> Option<u64> {
         (self.stage == Stage::Ready && self.window.has_capacity()).then(|| {
             self.stage = Stage::Reading;
             self.bytes_read
@@ -80,7 +80,7 @@ impl SnapshotStream {
     }
 
     /// Takes the requested chunk. Any other chunk fails the transfer, so that it starts over.
-    pub fn chunk_read(&mut self, chunk: Chunk) -> ControlFlow<()> {
+    pub(crate) fn chunk_read(&mut self, chunk: Chunk) -> ControlFlow<()> {
         let index = chunk.snapshot.index;
         let has_index = if chunk.offset == 0 { index >= self.index } else { index == self.index };
         if self.stage != Stage::Reading || chunk.offset != self.bytes_read || !has_index {
@@ -96,12 +96,12 @@ impl SnapshotStream {
     }
 
     /// Returns a chunk to send now.
-    pub fn next_chunk(&mut self) -> Option<Chunk> {
+    pub(crate) fn next_chunk(&mut self) -> Option<Chunk> {
         self.window.next_chunk()
     }
 
     /// Records that the receiver has `offset` bytes. The log has `log_bytes` after the snapshot.
-    pub fn acknowledge(&mut self, offset: u64, log_bytes: u64) -> ControlFlow<()> {
+    pub(crate) fn acknowledge(&mut self, offset: u64, log_bytes: u64) -> ControlFlow<()> {
         // A lower offset than before is normally a reordered response. If it is 0, or the transfer
         // is stuck, the receiver has lost chunks that are no longer available here.
         let acknowledged = self.bytes_read - self.window.bytes() as u64;
@@ -114,7 +114,7 @@ impl SnapshotStream {
         ControlFlow::Continue(())
     }
 
-    pub fn tick(&mut self, log_grew: bool) -> ControlFlow<()> {
+    pub(crate) fn tick(&mut self, log_grew: bool) -> ControlFlow<()> {
         if let Stage::Paused { extended } = self.stage {
             self.stage =
                 if log_grew && !extended { Stage::Paused { extended: true } } else { Stage::Ready };

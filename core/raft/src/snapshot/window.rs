@@ -49,7 +49,7 @@ struct InFlight {
 }
 
 impl ChunkWindow {
-    pub fn new(max_size: usize, timeout: Ticks) -> Self {
+    pub(crate) fn new(max_size: usize, timeout: Ticks) -> Self {
         Self {
             chunks: VecDeque::new(),
             in_flight: VecDeque::new(),
@@ -64,28 +64,28 @@ impl ChunkWindow {
         }
     }
 
-    pub fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.chunks.len() < self.size && self.bytes() < MAX_WINDOW_BYTES
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.bytes.len()).sum()
     }
 
-    pub fn is_limited_by_link(&self) -> bool {
+    pub(crate) fn is_limited_by_link(&self) -> bool {
         self.is_paced && self.base_rtt > NEGLIGIBLE_RTT
     }
 
-    pub fn is_retransmitting(&self) -> bool {
+    pub(crate) fn is_retransmitting(&self) -> bool {
         self.retransmitted_at.is_some()
     }
 
     /// Whether more than this many timeouts have passed without an acknowledgment.
-    pub fn has_waited(&self, timeouts: u64) -> bool {
+    pub(crate) fn has_waited(&self, timeouts: u64) -> bool {
         self.waited > timeouts.saturating_mul(self.timeout)
     }
 
-    pub fn push(&mut self, chunk: Chunk) {
+    pub(crate) fn push(&mut self, chunk: Chunk) {
         assert!(self.chunks.len() < self.max_size, "the window is too full for {chunk}");
         let is_open = self.chunks.front().is_none_or(|oldest| oldest.offset > 0);
         assert!(is_open, "{chunk} was read before the first chunk was acknowledged");
@@ -93,7 +93,7 @@ impl ChunkWindow {
     }
 
     /// Returns a chunk to send now.
-    pub fn next_chunk(&mut self) -> Option<Chunk> {
+    pub(crate) fn next_chunk(&mut self) -> Option<Chunk> {
         let ahead = self.in_flight.len();
         let chunk = self.chunks.get(ahead).filter(|_| ahead < self.size)?;
         // A retransmitted chunk keeps its age, since the response may be to the original.
@@ -103,7 +103,7 @@ impl ChunkWindow {
     }
 
     /// Frees the chunks before `offset`. The last chunk remains until the transfer ends.
-    pub fn acknowledge(&mut self, offset: u64) {
+    pub(crate) fn acknowledge(&mut self, offset: u64) {
         if self.chunks.front().is_some_and(|chunk| chunk.last && chunk.offset == offset) {
             // The receiver is alive, and may need a long time to fsync the snapshot.
             self.waited = 0;
@@ -139,11 +139,11 @@ impl ChunkWindow {
     }
 
     /// Advances time, but not toward a timeout.
-    pub fn age_chunks(&mut self) {
+    pub(crate) fn age_chunks(&mut self) {
         self.in_flight.iter_mut().for_each(|chunk| chunk.age += 1);
     }
 
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         if self.chunks.is_empty() {
             return; // The sender is waiting for its own driver, not for the receiver.
         }

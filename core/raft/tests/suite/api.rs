@@ -17,8 +17,10 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let start =
-            |id| Raft::new(Config::new(id, id.0), InitialState::new(Membership::new(OLD))).unwrap();
+        let start = |id| {
+            Raft::new(Config::new(id, id.0), InitialState::new(Membership::new(OLD)))
+                .expect("the settings are valid")
+        };
         Self { nodes: IDS.map(start), applied: Default::default(), is_busy: false }
     }
 

@@ -2,17 +2,17 @@
 
 use quorate_raft::*;
 
-pub fn ids(numbers: impl IntoIterator<Item = usize>) -> Vec<NodeId> {
+pub(crate) fn ids(numbers: impl IntoIterator<Item = usize>) -> Vec<NodeId> {
     numbers.into_iter().map(|n| NodeId(n as u64)).collect()
 }
 
-pub fn voters(numbers: impl IntoIterator<Item = usize>) -> Membership {
+pub(crate) fn voters(numbers: impl IntoIterator<Item = usize>) -> Membership {
     Membership::new(ids(numbers))
 }
 
 /// The concatenation of all commands.
 #[derive(Clone, Default)]
-pub struct Text(pub Vec<u8>);
+pub(crate) struct Text(pub Vec<u8>);
 
 impl StateMachine for Text {
     type Response = ();
@@ -30,7 +30,7 @@ impl StateMachine for Text {
     }
 }
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub nodes: Vec<Raft>,
     pub disks: Vec<MemoryStorage>,
     pub appliers: Vec<Applier<Text>>,
@@ -41,12 +41,12 @@ pub struct Cluster {
 
 impl Cluster {
     /// Nodes 0 to 2 are the voters, and node 0 leads.
-    pub fn new(configure: impl Fn(&mut Config)) -> Self {
+    pub(crate) fn new(configure: impl Fn(&mut Config)) -> Self {
         let disk = MemoryStorage::new(voters(0..3));
         let start = |id: NodeId| {
             let mut config = Config::new(id, id.0);
             configure(&mut config);
-            Raft::new(config, disk.initial_state()).unwrap()
+            Raft::new(config, disk.initial_state()).expect("the settings are valid")
         };
         let nodes = ids(0..5).into_iter().map(start).collect();
         let mut applier = Applier::new(Text::default(), &disk);
@@ -60,33 +60,34 @@ impl Cluster {
         cluster
     }
 
-    pub fn node(&self, n: usize) -> &Node {
+    pub(crate) fn node(&self, n: usize) -> &Node {
         self.nodes[n].node()
     }
 
-    pub fn leader(&self) -> usize {
+    pub(crate) fn leader(&self) -> usize {
         let leads = |n: &usize| self.node(*n).is_leader() && !self.isolated.contains(n);
         (0..5).find(leads).expect("a leader")
     }
 
-    pub fn checkpoint(&mut self, n: usize) {
+    pub(crate) fn checkpoint(&mut self, n: usize) {
         self.disks[n].save_snapshot(self.appliers[n].snapshot());
         self.nodes[n].checkpointed(self.appliers[n].last_applied().index);
     }
 
-    pub fn restart(&mut self, n: usize) {
-        self.nodes[n] = Raft::new(*self.node(n).config(), self.disks[n].initial_state()).unwrap();
+    pub(crate) fn restart(&mut self, n: usize) {
+        self.nodes[n] = Raft::new(*self.node(n).config(), self.disks[n].initial_state())
+            .expect("the settings are valid");
         self.appliers[n] = Applier::new(Text::default(), &self.disks[n]);
     }
 
-    pub fn run(&mut self, ticks: u64) {
+    pub(crate) fn run(&mut self, ticks: u64) {
         for n in (0..ticks).flat_map(|_| 0..5) {
             self.nodes[n].tick(Ticks(1));
             self.flush(n);
         }
     }
 
-    pub fn flush(&mut self, n: usize) {
+    pub(crate) fn flush(&mut self, n: usize) {
         for output in self.nodes[n].flush() {
             self.outputs.push((n, output.clone()));
             self.perform(n, output);

@@ -42,19 +42,19 @@ struct Waiting {
 }
 
 impl BackendGate {
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.waiting.is_some()
     }
 
     /// Returns the last entry that must be saved now.
-    pub fn save_through(&self, cx: &Context) -> Option<Index> {
+    pub(crate) fn save_through(&self, cx: &Context) -> Option<Index> {
         if cx.archiver.is_shutting_down() {
             return Some(Index(u64::MAX));
         }
         self.waiting.as_ref().filter(|it| it.saving_since.is_some()).map(|it| it.index)
     }
 
-    pub fn poll(
+    pub(crate) fn poll(
         &mut self,
         index: Index,
         is_urgent: bool,

@@ -37,7 +37,7 @@ enum Step {
 }
 
 impl Backlog {
-    pub fn new(files: &[SpoolFile], start: Index, cx: &mut Context) -> Self {
+    pub(crate) fn new(files: &[SpoolFile], start: Index, cx: &mut Context) -> Self {
         let mut files = files.to_vec();
         files.sort_unstable_by_key(|file| (file.name.generation, file.first));
         let mut backlog =
@@ -54,20 +54,20 @@ impl Backlog {
         backlog
     }
 
-    pub fn files(&self) -> impl Iterator<Item = SpoolFile> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = SpoolFile> {
         self.queue.iter().chain(&self.parked).copied()
     }
 
     /// Whether it has segments that wait only for their upload.
-    pub fn is_uploading(&self) -> bool {
+    pub(crate) fn is_uploading(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty() && self.parked.is_empty()
     }
 
-    pub fn next_task(&mut self, cx: &mut Context) -> Option<Task> {
+    pub(crate) fn next_task(&mut self, cx: &mut Context) -> Option<Task> {
         let has_files = |id: &_| self.files().any(|file| file.name.generation == *id);
         cx.archiver.retention.continued.retain(has_files);
         if cx.state.expected.is_none() {
@@ -81,7 +81,7 @@ impl Backlog {
         })
     }
 
-    pub fn complete(&mut self, result: Result<Response, Failed>, cx: &mut Context) {
+    pub(crate) fn complete(&mut self, result: Result<Response, Failed>, cx: &mut Context) {
         let (step, Some(&file), Ok(response)) = (take(&mut self.step), self.queue.front(), result)
         else {
             return;
@@ -104,7 +104,7 @@ impl Backlog {
     }
 
     /// Gives up all segments, because the member needs their disk space.
-    pub fn discard(&mut self, cx: &mut Context) {
+    pub(crate) fn discard(&mut self, cx: &mut Context) {
         self.queue.extend(take(&mut self.parked));
         while let Some(&file) = self.queue.front() {
             self.drop_generation(file, BacklogLoss::FullDisk, cx);

@@ -29,7 +29,7 @@ struct Delay {
 }
 
 impl CrashLoop {
-    pub fn new(cx: &mut Context, now: Now) -> Self {
+    pub(crate) fn new(cx: &mut Context, now: Now) -> Self {
         let (minute, record) = (cx.minute(), &cx.archiver.record);
         let mut this = Self { started: now.monotonic, delay: None };
         let Some(uptime_ms) = cx.state.uptime_ms.replace(millis(minute / 2)) else { return this };
@@ -55,7 +55,7 @@ impl CrashLoop {
     }
 
     /// Advances the recorded uptime while it affects the next delay, and ends this one on time.
-    pub fn tick(&mut self, cx: &mut Context, now: Now) {
+    pub(crate) fn tick(&mut self, cx: &mut Context, now: Now) {
         let (minute, uptime) = (cx.minute(), now.monotonic.saturating_sub(self.started));
         if let Some(bound) = cx.state.uptime_ms.as_mut().filter(|bound| **bound <= millis(uptime)) {
             *bound = millis((uptime + minute / 30).min(5 * minute / 2));
@@ -66,7 +66,7 @@ impl CrashLoop {
     }
 
     /// Delays a generation that has just begun, if its base is large.
-    pub fn on_started(&self, id: GenerationId, cx: &mut Context, now: Now) {
+    pub(crate) fn on_started(&self, id: GenerationId, cx: &mut Context, now: Now) {
         if let Some(delay) = &self.delay
             && let Some(writer) = cx.archiver.writers.iter_mut().find(|writer| writer.id == id)
             && writer.base_bytes() > Some(cx.config.small_base_bytes)
@@ -76,7 +76,7 @@ impl CrashLoop {
         }
     }
 
-    pub fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
+    pub(crate) fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
         let is_waiting = cx.archiver.writers.iter().any(|writer| writer.is_delayed);
         let delay =
             self.delay.as_mut().filter(|it| is_waiting && now.monotonic >= it.next_check)?;
@@ -85,7 +85,7 @@ impl CrashLoop {
     }
 
     /// Ends the delay if the last complete base is missing, and returns its generation.
-    pub fn on_listed(
+    pub(crate) fn on_listed(
         &mut self,
         listing: Vec<Listed>,
         cx: &mut Context,
@@ -96,13 +96,13 @@ impl CrashLoop {
         missing.inspect(|_| self.resume(cx, now))
     }
 
-    pub fn shut_down(&mut self, cx: &mut Context, now: Now) {
+    pub(crate) fn shut_down(&mut self, cx: &mut Context, now: Now) {
         cx.state.uptime_ms = None;
         cx.state.crashes.clear();
         self.resume(cx, now);
     }
 
-    pub fn resume(&mut self, cx: &mut Context, now: Now) {
+    pub(crate) fn resume(&mut self, cx: &mut Context, now: Now) {
         self.delay = None;
         for writer in cx.archiver.writers.iter_mut().filter(|writer| writer.is_delayed) {
             writer.is_delayed = false;

@@ -35,7 +35,7 @@ struct Search {
 }
 
 impl Gaps {
-    pub fn new(cx: &Context, now: Now) -> Self {
+    pub(crate) fn new(cx: &Context, now: Now) -> Self {
         let window = millis(LOSS_MINUTES * cx.minute());
         let recent =
             cx.state.joints.iter().filter(|it| now.unix_ms.abs_diff(it.judged_ms) < window);
@@ -48,7 +48,7 @@ impl Gaps {
     }
 
     /// Records the joints of the generations that have become complete.
-    pub fn update(&mut self, cx: &mut Context, now: Now) {
+    pub(crate) fn update(&mut self, cx: &mut Context, now: Now) {
         for (id, base, before) in core::mem::take(&mut cx.archiver.joints) {
             let joint = add_joint(id, base, before.map(|(id, _)| id).or(self.previous), cx);
             if let Some((_, end)) = before {
@@ -68,7 +68,7 @@ impl Gaps {
     }
 
     /// Call it only once no earlier process's segment waits for its upload.
-    pub fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
+    pub(crate) fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
         if self.search.is_none() {
             let unjudged = cx.state.joints.iter().filter(|joint| joint.skipped.is_none());
             let joint = *unjudged.min_by_key(|joint| joint.previous.is_none())?;
@@ -88,7 +88,7 @@ impl Gaps {
         }
     }
 
-    pub fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
+    pub(crate) fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
         let Some(search) = &mut self.search else { return };
         if let Response::Generations(mut ids) = response {
             ids.retain(|id| id.0 != search.joint.generation);

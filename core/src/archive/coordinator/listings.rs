@@ -15,20 +15,20 @@ pub(super) struct Listings {
 }
 
 impl Listings {
-    pub fn on_start(&mut self, slot: Slot, task: &Task) {
+    pub(crate) fn on_start(&mut self, slot: Slot, task: &Task) {
         if task.is_listing() {
             self.outstanding.push(slot);
         }
     }
 
-    pub fn on_result(&mut self, slot: Slot, is_ok: bool) {
+    pub(crate) fn on_result(&mut self, slot: Slot, is_ok: bool) {
         if let Some(position) = self.outstanding.iter().position(|it| *it == slot) {
             self.outstanding.swap_remove(position);
             self.failures = if is_ok { 0 } else { self.failures.saturating_add(1) };
         }
     }
 
-    pub fn are_failing(&self) -> bool {
+    pub(crate) fn are_failing(&self) -> bool {
         self.failures >= FAILURES
     }
 }

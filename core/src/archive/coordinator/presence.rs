@@ -31,14 +31,14 @@ pub(super) struct Presence {
 }
 
 impl Presence {
-    pub fn new(cx: &mut Context) -> Self {
+    pub(crate) fn new(cx: &mut Context) -> Self {
         let previous = cx.archiver.record.last_complete().map(|(id, _)| id);
         expect(cx.state.expected.map(GenerationId).or(previous), cx);
         let is_missing = cx.state.has_marker;
         Self { is_missing, previous, has_stale_marker: !is_missing, ..Self::default() }
     }
 
-    pub fn on_lost(&mut self, id: GenerationId, cx: &mut Context, now: Now) {
+    pub(crate) fn on_lost(&mut self, id: GenerationId, cx: &mut Context, now: Now) {
         if cx.state.expected.is_none() && now.monotonic >= self.quiet_until {
             self.next_listing = now.monotonic;
             expect(Some(id), cx);
@@ -46,7 +46,7 @@ impl Presence {
     }
 
     /// Looks for the previous generation again, because the volume may have gone since startup.
-    pub fn on_completed(&mut self, cx: &mut Context, now: Now) {
+    pub(crate) fn on_completed(&mut self, cx: &mut Context, now: Now) {
         // While its base was delayed, `prune` may have taken the generation for an abandoned one.
         if now.monotonic > self.base_started + cx.minute() / 60 {
             cx.archiver.retention.request_audit();
@@ -56,7 +56,7 @@ impl Presence {
         }
     }
 
-    pub fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
+    pub(crate) fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
         let is_due = |next: &mut Duration| {
             (now.monotonic >= *next).then(|| *next = now.monotonic + cx.minute() / 6).is_some()
         };
@@ -74,7 +74,7 @@ impl Presence {
         is_due(&mut self.next_listing).then(|| Task::list(expected.directory()))
     }
 
-    pub fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
+    pub(crate) fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
         let Some(id) = cx.state.expected.map(GenerationId) else { return };
         match response {
             Response::Listing(listing) => match Generation::of(id, listing).range() {

@@ -18,7 +18,7 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub fn observe(&mut self, commit: Option<Index>, cx: &Context, now: Now) {
+    pub(crate) fn observe(&mut self, commit: Option<Index>, cx: &Context, now: Now) {
         if let Some(commit) = commit.filter(|it| self.target.is_none_or(|target| target.0 == *it)) {
             self.target = Some((commit, now.monotonic));
         }
@@ -30,7 +30,7 @@ impl Reporter {
         }
     }
 
-    pub fn next_task(&mut self, cx: &mut Context, now: Now) -> Option<Task> {
+    pub(crate) fn next_task(&mut self, cx: &mut Context, now: Now) -> Option<Task> {
         if now.monotonic < self.due {
             return None;
         }
@@ -52,7 +52,7 @@ impl Reporter {
         Some(Task::PutReport(name, content))
     }
 
-    pub fn write_again(&mut self) {
+    pub(crate) fn write_again(&mut self) {
         self.due = Duration::ZERO;
     }
 }

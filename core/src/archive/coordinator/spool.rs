@@ -100,21 +100,21 @@ enum Operation {
 }
 
 impl Spool {
-    pub fn new(files: &[SpoolFile]) -> Self {
+    pub(crate) fn new(files: &[SpoolFile]) -> Self {
         Self { disk: None, is_blocked: false, files: files.to_vec(), outstanding: None }
     }
 
     /// Whether it has files, or the buffer needs it.
-    pub fn is_active(&self, cx: &Context) -> bool {
+    pub(crate) fn is_active(&self, cx: &Context) -> bool {
         !self.files.is_empty() || is_needed(cx)
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.bytes).sum()
     }
 
     /// The segments with entries up to `save_through` are saved even if memory is available.
-    pub fn next_task(
+    pub(crate) fn next_task(
         &mut self,
         save_through: Option<Index>,
         backlog: &mut Backlog,
@@ -167,7 +167,7 @@ impl Spool {
         Some(Task::WriteSpool(file, upload))
     }
 
-    pub fn complete(&mut self, result: Result<Response, Failed>, cx: &mut Context) {
+    pub(crate) fn complete(&mut self, result: Result<Response, Failed>, cx: &mut Context) {
         let writers = &mut cx.archiver.writers;
         match (self.outstanding.take(), result) {
             (Some(Operation::Write(file)), Ok(_)) => {

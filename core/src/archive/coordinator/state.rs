@@ -78,16 +78,16 @@ pub(super) struct Crash {
 
 impl State {
     /// Returns `None` if the file is corrupted.
-    pub fn load(file: &[u8], owner: u64) -> Option<Self> {
+    pub(crate) fn load(file: &[u8], owner: u64) -> Option<Self> {
         let state = Self::decode(unseal(NAME, file).ok()?).ok()?;
         Some(if state.owner == owner { state } else { Self::new(state.id, owner) })
     }
 
-    pub fn new(id: u64, owner: u64) -> Self {
+    pub(crate) fn new(id: u64, owner: u64) -> Self {
         Self { id, owner, ..Self::default() }
     }
 
-    pub fn to_file(&self) -> Bytes {
+    pub(crate) fn to_file(&self) -> Bytes {
         seal(NAME, self.encoded_len(), |out| out.extend(self.encode_to_vec()))
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
+    pub(crate) fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
         // Until our base is complete and the previous one is found, the volume may be unmounted.
         if cx.archiver.archived.is_none() || cx.state.expected.is_some() {
             return None;
@@ -54,7 +54,7 @@ impl Survey {
         Some(Task::Inspect(*id))
     }
 
-    pub fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
+    pub(crate) fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
         match response {
             Response::Generations(mut ids) => {
                 ids.retain(|id| !cx.is_writing(*id));

@@ -15,18 +15,18 @@ pub(super) struct UploadTimeout {
 }
 
 impl UploadTimeout {
-    pub fn new(short: Duration) -> Self {
+    pub(crate) fn new(short: Duration) -> Self {
         Self { short, is_slow: false, started: None }
     }
 
     /// Returns the timeout of an upload that starts now, if it is the short one.
-    pub fn start(&mut self, now: Now) -> Option<Duration> {
+    pub(crate) fn start(&mut self, now: Now) -> Option<Duration> {
         self.started = Some(now.monotonic);
         (!self.is_slow).then_some(self.short)
     }
 
     /// Returns whether the request was an upload that the short timeout canceled.
-    pub fn finish(&mut self, has_succeeded: bool, now: Now) -> bool {
+    pub(crate) fn finish(&mut self, has_succeeded: bool, now: Now) -> bool {
         let Some(started) = self.started.take() else { return false };
         let elapsed = now.monotonic.saturating_sub(started);
         if has_succeeded {

@@ -28,7 +28,6 @@ use core::time::Duration;
 
 use quorate_raft::Transit;
 
-#[doc(hidden)]
 pub use self::other_traffic::Uplink;
 use self::queue::Queue;
 use self::reassembly::Reassembly;
@@ -230,7 +229,6 @@ impl Channel {
     }
 
     /// Returns what the member's other channels need to know about this one.
-    #[doc(hidden)]
     #[must_use]
     pub fn uplink(&self) -> Uplink {
         if self.is_connected { self.window.uplink() } else { Uplink::default() }
@@ -238,7 +236,6 @@ impl Channel {
 
     /// Gives up on a peer that has made no progress, and returns the status. Call it every tick.
     /// `uplink` combines the states of all the member's channels before any of them gets this tick.
-    #[doc(hidden)]
     pub fn tick(&mut self, uplink: Uplink, now: Duration) -> ChannelStatus {
         self.window.tick(uplink, now);
         let status = ChannelStatus {

@@ -28,7 +28,6 @@ const PROBE_DOUBLINGS: u32 = 4;
 const QUEUE_PER_OTHERS_PART: u32 = 3;
 
 /// The state of some channels of one member.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Uplink {
     /// One has data in flight, or soon will.
@@ -121,21 +120,21 @@ pub(super) struct Sample {
 }
 
 impl OtherTraffic {
-    pub fn new(election_timeout: Duration) -> Self {
+    pub(crate) fn new(election_timeout: Duration) -> Self {
         Self { election_timeout, ..Self::default() }
     }
 
     /// Returns the queue that the window must tolerate in addition to its own, given the `base`
     /// delay and the round trip of the `path`. Only delay that was really measured may take the
     /// round trip beyond the supported one.
-    pub fn allowance(&self, base: Delay, path: Duration) -> Duration {
+    pub(crate) fn allowance(&self, base: Delay, path: Duration) -> Duration {
         let Some((_, longest)) = self.extremes else { return Duration::ZERO };
         let fair = self.fair_queue(base).min(self.max_allowance(path));
         fair.max(longest.above(base).min(self.election_timeout / 2))
     }
 
     /// Returns the queue at which we would have our share beside the other traffic.
-    pub fn fair_queue(&self, base: Delay) -> Duration {
+    pub(crate) fn fair_queue(&self, base: Delay) -> Duration {
         let Some((shortest, longest)) = self.extremes else { return Duration::ZERO };
         // The base includes the other traffic's queue if that was there when it was measured.
         QUEUE_PER_OTHERS_PART * longest.above(shortest.min(base))
@@ -146,15 +145,15 @@ impl OtherTraffic {
         (self.election_timeout / 2).saturating_sub(path)
     }
 
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.drain.is_some()
     }
 
-    pub fn pauses_data(&self) -> bool {
+    pub(crate) fn pauses_data(&self) -> bool {
         self.drain.as_ref().is_some_and(|drain| !matches!(drain.phase, Phase::Resumed(_)))
     }
 
-    pub fn needs_request(&self) -> bool {
+    pub(crate) fn needs_request(&self) -> bool {
         self.drain.as_ref().is_some_and(|drain| match drain.phase {
             Phase::Waiting => drain.is_request_due,
             Phase::Empty => true,
@@ -162,7 +161,7 @@ impl OtherTraffic {
         })
     }
 
-    pub fn on_request(&mut self, id: u64) {
+    pub(crate) fn on_request(&mut self, id: u64) {
         if let Some(drain) = &mut self.drain {
             drain.is_request_due = false;
             if drain.phase == Phase::Empty {
@@ -172,21 +171,21 @@ impl OtherTraffic {
     }
 
     /// Whether none of the member's other channels has a queue.
-    pub fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         self.uplink.queues == 0
     }
 
-    pub fn is_uplink_idle(&self) -> bool {
+    pub(crate) fn is_uplink_idle(&self) -> bool {
         !self.uplink.is_busy
     }
 
     /// Whether a drain awaits its last request.
-    pub fn is_drained(&self) -> bool {
+    pub(crate) fn is_drained(&self) -> bool {
         self.drain.as_ref().is_some_and(|drain| drain.phase == Phase::Empty)
     }
 
     /// Returns this channel's part of the uplink's state.
-    pub fn uplink(&self, in_flight: usize, is_busy: bool) -> Uplink {
+    pub(crate) fn uplink(&self, in_flight: usize, is_busy: bool) -> Uplink {
         let queues = usize::from(self.has_queue(in_flight));
         // A stalled channel makes no other one join or wait.
         let is_awaited = self.latest.is_some() && self.waiting().is_some();
@@ -205,7 +204,7 @@ impl OtherTraffic {
     }
 
     /// Joins the drain of another channel, or advances its own.
-    pub fn tick(&mut self, uplink: Uplink, in_flight: usize, now: Duration) {
+    pub(crate) fn tick(&mut self, uplink: Uplink, in_flight: usize, now: Duration) {
         let has_queue = self.has_queue(in_flight);
         let queues = uplink.queues.saturating_sub(usize::from(has_queue));
         self.uplink = Uplink { queues, ..uplink };
@@ -224,7 +223,7 @@ impl OtherTraffic {
     }
 
     /// Continues a drain, or starts one whose result can change the allowance.
-    pub fn on_sample(&mut self, sample: Sample, now: Duration) {
+    pub(crate) fn on_sample(&mut self, sample: Sample, now: Duration) {
         self.latest = Some((sample, now));
         self.largest_window = self.largest_window.max(sample.window);
         let Some(drain) = &mut self.drain else {
@@ -257,13 +256,13 @@ impl OtherTraffic {
     }
 
     /// Records that the window has shrunk because it was unused.
-    pub fn on_decay(&mut self, window: usize) {
+    pub(crate) fn on_decay(&mut self, window: usize) {
         (self.largest_window, self.drains, self.next_probe) = (window, 0, Duration::ZERO);
     }
 
     /// Records a delay without our data. The other traffic may just have backed off, so the
     /// extremes fade only by half per period.
-    pub fn record(&mut self, delay: Delay, now: Duration) {
+    pub(crate) fn record(&mut self, delay: Delay, now: Duration) {
         let (mut shortest, mut longest) = self.extremes.unwrap_or((delay, delay));
         if now >= self.next_drain {
             self.next_drain = next_multiple(now, PERIOD_TIMEOUTS * self.election_timeout);

@@ -90,11 +90,11 @@ fn merge(first: &mut Envelope, next: &Envelope) -> bool {
 }
 
 impl Queue {
-    pub fn new(request_timeout: Duration) -> Self {
+    pub(crate) fn new(request_timeout: Duration) -> Self {
         Self { request_timeout, ..Self::default() }
     }
 
-    pub fn push(&mut self, envelope: Envelope, now: Duration) -> bool {
+    pub(crate) fn push(&mut self, envelope: Envelope, now: Duration) -> bool {
         self.observe_term(envelope.term);
         self.drop_replaced(&envelope.message);
         if self.bytes >= MAX_BYTES {
@@ -116,7 +116,7 @@ impl Queue {
     }
 
     /// Drops what this member has queued as the leader of an earlier term.
-    pub fn observe_term(&mut self, term: Term) {
+    pub(crate) fn observe_term(&mut self, term: Term) {
         if term > self.term {
             self.term = term;
             self.drop_if(is_replication);
@@ -148,13 +148,17 @@ impl Queue {
     }
 
     /// Returns up to `max_bytes` that have not been sent. Avoids a tiny last fragment.
-    pub fn next_fragment(&mut self, max_bytes: usize, now: Duration) -> Option<Fragment<'_>> {
+    pub(crate) fn next_fragment(
+        &mut self,
+        max_bytes: usize,
+        now: Duration,
+    ) -> Option<Fragment<'_>> {
         let index = self.next_unsent(now)?;
         let Queued { number, ref envelope, .. } = self.messages[index];
         if self.encoded.replace(number) != Some(number) {
             self.first_unstarted = self.first_unstarted.max(number + 1);
             self.buffer.clear();
-            raft::encode(&envelope, &mut self.buffer);
+            raft::encode(envelope, &mut self.buffer);
         }
         let offset = if self.sent.message == number { self.sent.offset } else { 0 };
         let rest = &self.buffer[offset as usize..];
@@ -188,11 +192,11 @@ impl Queue {
         }
     }
 
-    pub fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> Position {
         self.sent
     }
 
-    pub fn acknowledge(&mut self, position: Position) {
+    pub(crate) fn acknowledge(&mut self, position: Position) {
         self.acknowledged = position;
         while let Some(done) = self.messages.pop_front_if(|it| it.number < position.message) {
             self.bytes -= done.bytes;
@@ -203,21 +207,21 @@ impl Queue {
     }
 
     /// Continues from the last acknowledged byte.
-    pub fn rewind(&mut self) {
+    pub(crate) fn rewind(&mut self) {
         self.sent = self.acknowledged;
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.drop_if(|_| true);
         self.buffer = Vec::new();
     }
 
-    pub fn has_data(&self) -> bool {
+    pub(crate) fn has_data(&self) -> bool {
         self.messages.iter().any(|queued| has_data(&queued.envelope.message))
     }
 
     /// Returns when the oldest message was queued.
-    pub fn oldest(&self) -> Option<Duration> {
+    pub(crate) fn oldest(&self) -> Option<Duration> {
         self.messages.front().map(|queued| queued.queued_at)
     }
 

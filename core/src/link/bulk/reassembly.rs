@@ -32,7 +32,7 @@ pub(super) struct Reassembly {
 }
 
 impl Reassembly {
-    pub fn add<'a>(
+    pub(crate) fn add<'a>(
         &mut self,
         process: u64,
         Fragment { start, is_last, bytes }: Fragment<'a>,
@@ -60,23 +60,23 @@ impl Reassembly {
     }
 
     /// Frees an incomplete message. Its remaining fragments are ignored.
-    pub fn abandon(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         self.buffer = Vec::new();
     }
 
     /// Keeps waiting for the rest of a message, because the whole link has stalled.
-    pub fn on_stall(&mut self, now: Duration) {
+    pub(crate) fn on_stall(&mut self, now: Duration) {
         if self.is_partial() {
             self.active_at = Some(now);
         }
     }
 
-    pub fn is_partial(&self) -> bool {
+    pub(crate) fn is_partial(&self) -> bool {
         !self.buffer.is_empty()
     }
 
     /// Whether a large message is arriving, or has just arrived and may be followed by another.
-    pub fn is_active(&self, election_timeout: Duration, now: Duration) -> bool {
+    pub(crate) fn is_active(&self, election_timeout: Duration, now: Duration) -> bool {
         let timeouts = if self.is_partial() { PARTIAL_TIMEOUTS } else { 1 };
         self.active_at.is_some_and(|at| now.saturating_sub(at) < election_timeout * timeouts)
     }

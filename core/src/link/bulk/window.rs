@@ -91,11 +91,11 @@ struct Request {
 pub(super) struct Delay(i128);
 
 impl Delay {
-    pub fn above(self, base: Self) -> Duration {
+    pub(crate) fn above(self, base: Self) -> Duration {
         Duration::from_micros(u64::try_from(self.0 - base.0).unwrap_or(0))
     }
 
-    pub fn midpoint(self, other: Self) -> Self {
+    pub(crate) fn midpoint(self, other: Self) -> Self {
         Self(self.0.midpoint(other.0))
     }
 }
@@ -115,13 +115,13 @@ impl Flight {
 }
 
 impl Window {
-    pub fn new(election_timeout: Duration, segment: usize) -> Self {
+    pub(crate) fn new(election_timeout: Duration, segment: usize) -> Self {
         let (size, others) = (INITIAL_WINDOW * segment, OtherTraffic::new(election_timeout));
         Self { election_timeout, segment, size, others, ..Self::default() }
     }
 
     /// Starts over on another connection.
-    pub fn restart(&mut self, now: Duration) {
+    pub(crate) fn restart(&mut self, now: Duration) {
         self.size = self.size.min(IDLE_WINDOW * self.segment);
         (self.in_flight, self.unrequested, self.delivered, self.period_end) = (0, 0, 0, now);
         self.requests.clear();
@@ -133,7 +133,7 @@ impl Window {
     }
 
     /// Whether much data is in flight, and takes far longer than it should.
-    pub fn is_blocked(&self, now: Duration) -> bool {
+    pub(crate) fn is_blocked(&self, now: Duration) -> bool {
         let is_overdue =
             |it: &Request| now > it.sent_at + self.base_rtt + self.election_timeout / 4;
         self.in_flight > INITIAL_WINDOW * self.segment
@@ -141,7 +141,7 @@ impl Window {
     }
 
     /// Returns the size of the next fragment, unless the window is full.
-    pub fn fragment_bytes(&self, now: Duration) -> Option<usize> {
+    pub(crate) fn fragment_bytes(&self, now: Duration) -> Option<usize> {
         let bytes = (self.size / 8).clamp(self.segment, MAX_FRAGMENT * self.segment);
         (self.in_flight < self.paced_size(now) && !self.others.pauses_data()).then_some(bytes)
     }
@@ -157,7 +157,7 @@ impl Window {
         window.carried_in(time).max(IDLE_WINDOW * self.segment).min(self.size)
     }
 
-    pub fn on_sent(&mut self, bytes: usize, is_last: bool, now: Duration) {
+    pub(crate) fn on_sent(&mut self, bytes: usize, is_last: bool, now: Duration) {
         if self.unrequested == 0 {
             self.request_at = now + self.max_queue();
         }
@@ -170,7 +170,7 @@ impl Window {
     }
 
     /// Returns the ID of a request for everything before `position`, if one is due.
-    pub fn request_ack(&mut self, position: Position, now: Duration) -> Option<u64> {
+    pub(crate) fn request_ack(&mut self, position: Position, now: Duration) -> Option<u64> {
         let share = if self.is_within_message { 8 } else { 4 };
         let is_due = self.unrequested >= self.size / share
             || now >= self.request_at
@@ -208,7 +208,7 @@ impl Window {
     }
 
     /// Returns the position that the peer has reached, unless the acknowledgment is stale.
-    pub fn on_ack(&mut self, ack: Ack, now: Duration) -> Option<Position> {
+    pub(crate) fn on_ack(&mut self, ack: Ack, now: Duration) -> Option<Position> {
         let index = self.requests.iter().position(|request| request.id == ack.id)?;
         let request = self.requests[index];
         let bytes = self.requests.drain(..=index).map(|request| request.bytes).sum();
@@ -283,7 +283,7 @@ impl Window {
         queue <= self.allowance + self.max_queue() / 2
     }
 
-    pub fn uplink(&self) -> Uplink {
+    pub(crate) fn uplink(&self) -> Uplink {
         self.others.uplink(self.in_flight, self.is_busy())
     }
 
@@ -291,12 +291,12 @@ impl Window {
         self.in_flight >= self.segment / 2 || self.others.is_draining()
     }
 
-    pub fn tick(&mut self, uplink: Uplink, now: Duration) {
+    pub(crate) fn tick(&mut self, uplink: Uplink, now: Duration) {
         self.others.tick(uplink, self.in_flight, now);
     }
 
     /// Shrinks a window of which less than half was used in the last period.
-    pub fn decay(&mut self, now: Duration) {
+    pub(crate) fn decay(&mut self, now: Duration) {
         if now < self.period_end || self.others.is_draining() {
             return;
         }

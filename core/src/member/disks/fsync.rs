@@ -3,7 +3,7 @@
 use crate::types::Ticks;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct FsyncTimer {
+pub(crate) struct FsyncTimer {
     last_write: u64,
     /// When the WAL began its current batch.
     started: Option<Ticks>,
@@ -13,27 +13,27 @@ pub struct FsyncTimer {
 }
 
 impl FsyncTimer {
-    pub fn on_write(&mut self, number: u64, now: Ticks) {
+    pub(crate) fn on_write(&mut self, number: u64, now: Ticks) {
         self.last_write = number;
         self.started.get_or_insert(now);
     }
 
-    pub fn on_persisted(&mut self, number: u64, now: Ticks) {
+    pub(crate) fn on_persisted(&mut self, number: u64, now: Ticks) {
         (self.previous, self.finished) = (self.running(now), now);
         self.started = (number < self.last_write).then_some(now);
     }
 
     /// The duration of the previous batch, or of the current one if that is longer already.
-    pub fn latency(&self, now: Ticks) -> Ticks {
+    pub(crate) fn latency(&self, now: Ticks) -> Ticks {
         self.previous.max(self.running(now))
     }
 
     /// If the latency exceeds `limit`, the last time at which a batch showed that.
-    pub fn slow_until(&self, now: Ticks, limit: Ticks) -> Ticks {
+    pub(crate) fn slow_until(&self, now: Ticks, limit: Ticks) -> Ticks {
         if self.running(now) > limit { now } else { self.finished }
     }
 
-    pub fn running(&self, now: Ticks) -> Ticks {
+    pub(crate) fn running(&self, now: Ticks) -> Ticks {
         self.started.map_or(Ticks(0), |started| Ticks(now.0 - started.0))
     }
 }

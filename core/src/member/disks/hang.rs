@@ -9,7 +9,6 @@ use crate::types::{Index, Ticks};
 const TIMEOUT: Ticks = Ticks::from_millis(10_000);
 
 /// The work that has made no progress.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hang {
     /// A write to the WAL or to a snapshot file.
@@ -19,7 +18,7 @@ pub enum Hang {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct HangDetector {
+pub(crate) struct HangDetector {
     pub hang: Option<Hang>,
     /// Since when a snapshot chunk has waited for the disk.
     pub chunk_since: Option<Ticks>,
@@ -29,7 +28,13 @@ pub struct HangDetector {
 
 impl HangDetector {
     /// Call it every tick. `wal_wait` is how long the WAL's current batch has been running.
-    pub fn update(&mut self, raft: &Raft, now: Ticks, wal_wait: Ticks, is_left_behind: bool) {
+    pub(crate) fn update(
+        &mut self,
+        raft: &Raft,
+        now: Ticks,
+        wal_wait: Ticks,
+        is_left_behind: bool,
+    ) {
         let (log, applied) = (raft.node().log(), raft.node().last_applied());
         let unchanged = self.apply_since.filter(|(index, _)| *index == applied);
         // A member that has lost its backend waits for a peer's snapshot, not for its disk.
@@ -47,11 +52,11 @@ impl HangDetector {
         self.hang = hang.filter(|_| !raft.node().is_only_voter());
     }
 
-    pub fn chunk_wait(&self, now: Ticks) -> Ticks {
+    pub(crate) fn chunk_wait(&self, now: Ticks) -> Ticks {
         self.chunk_since.map_or(Ticks(0), |since| Ticks(now.0 - since.0))
     }
 
-    pub fn apply_wait(&self, now: Ticks) -> Ticks {
+    pub(crate) fn apply_wait(&self, now: Ticks) -> Ticks {
         self.apply_since.map_or(Ticks(0), |(_, since)| Ticks(now.0 - since.0))
     }
 }

@@ -47,17 +47,14 @@ const SLOW_COOLDOWN: Ticks = Ticks::from_millis(60_000);
 
 /// The result of [`Consensus::tick_disks`](super::Consensus::tick_disks).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct DiskOutput {
     /// How this member's disk space affects it from now on.
     pub state: SpaceState,
     /// Whether one of its disks is below the reserve.
     pub is_below_reserve: bool,
     /// Whether it stays paused only until it has a snapshot, which may use half of the reserve.
-    #[doc(hidden)]
     pub needs_snapshot: bool,
     /// Set while its disk hangs. Its clients should then act as if it had no leader.
-    #[doc(hidden)]
     pub hang: Option<Hang>,
     /// Whether to send a [report](super::Consensus::disk_report) to each peer that supports them.
     pub is_report_due: bool,
@@ -67,7 +64,7 @@ pub struct DiskOutput {
 
 /// One member's knowledge of all members' disks.
 #[derive(Clone, Debug)]
-pub struct DiskMonitor {
+pub(crate) struct DiskMonitor {
     heartbeat_interval: Ticks,
     election_timeout: Ticks,
     now: Ticks,
@@ -98,7 +95,7 @@ enum Peer {
 }
 
 impl DiskMonitor {
-    pub fn new(heartbeat_interval: Ticks, election_timeout: Ticks) -> Self {
+    pub(crate) fn new(heartbeat_interval: Ticks, election_timeout: Ticks) -> Self {
         Self {
             heartbeat_interval,
             election_timeout,
@@ -117,21 +114,21 @@ impl DiskMonitor {
         }
     }
 
-    pub fn state(&self) -> SpaceState {
+    pub(crate) fn state(&self) -> SpaceState {
         self.state
     }
 
     /// Whether `peer` has recently reported that it is below its reserve.
-    pub fn is_full(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_full(&self, peer: NodeId) -> bool {
         self.report_of(peer).is_some_and(|report| !report.flags.has_space)
     }
 
     /// Whether this leader lets `peer` pause its appends.
-    pub fn is_paused(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_paused(&self, peer: NodeId) -> bool {
         self.quorum_has_space && self.is_full(peer)
     }
 
-    pub fn report_for(&self, raft: &Raft, peer: NodeId) -> DiskReport {
+    pub(crate) fn report_for(&self, raft: &Raft, peer: NodeId) -> DiskReport {
         let (log, fsync) = (raft.node().log(), self.fsyncs.latency(self.now));
         let theirs = self.report_of(peer).map(|report| report.last_index);
         let theirs = theirs.filter(|index| *index >= log.memory_base());
@@ -142,46 +139,46 @@ impl DiskMonitor {
         DiskReport { flags, fsync, last_index, backlog, commits_without_recipient }
     }
 
-    pub fn has_space(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         self.has_space
     }
 
     /// Returns when the WAL's last batch finished, and how long it took.
-    pub fn last_batch(&self) -> (Ticks, Ticks) {
+    pub(crate) fn last_batch(&self) -> (Ticks, Ticks) {
         (self.fsyncs.finished, self.fsyncs.previous)
     }
 
     /// Returns how long a write to the WAL or to a snapshot file has been running.
-    pub fn write_wait(&self) -> Ticks {
+    pub(crate) fn write_wait(&self) -> Ticks {
         self.fsyncs.running(self.now).max(self.hangs.chunk_wait(self.now))
     }
 
-    pub fn apply_wait(&self) -> Ticks {
+    pub(crate) fn apply_wait(&self) -> Ticks {
         self.hangs.apply_wait(self.now)
     }
 
-    pub fn on_apply_progress(&mut self) {
+    pub(crate) fn on_apply_progress(&mut self) {
         self.hangs.apply_since = None;
     }
 
-    pub fn on_chunk(&mut self) {
+    pub(crate) fn on_chunk(&mut self) {
         self.hangs.chunk_since.get_or_insert(self.now);
     }
 
-    pub fn on_chunk_written(&mut self) {
+    pub(crate) fn on_chunk_written(&mut self) {
         self.hangs.chunk_since = None;
     }
 
-    pub fn on_write(&mut self, number: u64) {
+    pub(crate) fn on_write(&mut self, number: u64) {
         self.fsyncs.on_write(number, self.now);
     }
 
-    pub fn on_persisted(&mut self, number: u64) {
+    pub(crate) fn on_persisted(&mut self, number: u64) {
         self.fsyncs.on_persisted(number, self.now);
     }
 
     /// Records a peer's report, or with `None` that its release sends none.
-    pub fn on_report(&mut self, raft: &mut Raft, peer: NodeId, report: Option<DiskReport>) {
+    pub(crate) fn on_report(&mut self, raft: &mut Raft, peer: NodeId, report: Option<DiskReport>) {
         if self.is_full(peer) && report.is_some_and(|report| report.flags.has_space) {
             raft.retry_snapshot(peer);
         }
@@ -204,7 +201,7 @@ impl DiskMonitor {
     }
 
     /// Advances time, and forgets expired reports and removed members.
-    pub fn advance(&mut self, elapsed: Ticks, is_removed: impl Fn(NodeId) -> bool) {
+    pub(crate) fn advance(&mut self, elapsed: Ticks, is_removed: impl Fn(NodeId) -> bool) {
         // A longer time means that this process was paused, not that a disk or a peer was slow.
         self.now.0 += elapsed.min(self.heartbeat_interval).0;
         self.peers.retain(|id, peer| match peer {
@@ -214,7 +211,7 @@ impl DiskMonitor {
     }
 
     /// Acts on the reports, and on this member's disks and its store of `in_use` bytes.
-    pub fn decide(
+    pub(crate) fn decide(
         &mut self,
         raft: &mut Raft,
         [data, wal]: [DiskSpace; 2],

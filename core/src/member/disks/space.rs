@@ -5,7 +5,6 @@ use crate::snap::Chunk;
 
 /// How a member's disk space affects it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum SpaceState {
     /// It is above its reserve, and the cluster could continue without it.
     Available,
@@ -59,7 +58,6 @@ impl SpaceState {
     /// Like [`Self::free_for_snapshot`], for a member that may
     /// [need the snapshot](super::DiskOutput::needs_snapshot) to restore the quorum. The snapshot
     /// must leave half of the reserve, but the temporary files of its installation need not.
-    #[doc(hidden)]
     #[must_use]
     pub fn free_for_chunk(
         self,

@@ -17,7 +17,7 @@ use crate::types::{Index, LeaseId, LeaseLife, Ticks};
 
 /// Pending requests, by request number.
 #[derive(Clone, Debug, Default)]
-pub struct Calls {
+pub(crate) struct Calls {
     pending: BTreeMap<u64, PendingCall>,
     unsent: Vec<u64>,
     /// Responses that reflect an index which this member has not applied yet.
@@ -36,17 +36,17 @@ struct PendingCall {
 }
 
 impl Calls {
-    pub fn enqueue(&mut self, n: u64, lease: LeaseId, renew: bool) {
+    pub(crate) fn enqueue(&mut self, n: u64, lease: LeaseId, renew: bool) {
         self.pending.insert(n, PendingCall { lease, renew, sent_at: Ticks(0) });
         self.unsent.push(n);
     }
 
-    pub fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }
 
     /// Returns the requests to send, and starts their retry timers.
-    pub fn take_unsent(&mut self, now: Ticks) -> Vec<LeaseRequest> {
+    pub(crate) fn take_unsent(&mut self, now: Ticks) -> Vec<LeaseRequest> {
         if self.next_retry <= now {
             self.next_retry = Ticks(now.0 + RETRY_INTERVAL.0);
         }
@@ -61,7 +61,7 @@ impl Calls {
     }
 
     /// Requeues the requests that have had no response for `RETRY_INTERVAL`.
-    pub fn retry_overdue(&mut self, now: Ticks) {
+    pub(crate) fn retry_overdue(&mut self, now: Ticks) {
         if self.pending.is_empty() || now < self.next_retry {
             return;
         }
@@ -73,14 +73,14 @@ impl Calls {
     }
 
     /// Requeues every outstanding request for the new leader.
-    pub fn leader_changed(&mut self) {
+    pub(crate) fn leader_changed(&mut self) {
         self.unsent = self.pending.keys().copied().collect();
     }
 
     /// Records a response and returns whether the client may have it now. A TimeToLive response
     /// lists keys from the local store, so it waits until that store has applied the leader's
     /// `index`.
-    pub fn handle_response(
+    pub(crate) fn handle_response(
         &mut self,
         n: u64,
         life: Option<LeaseLife>,
@@ -97,7 +97,7 @@ impl Calls {
     }
 
     /// Returns the deferred responses whose index is now applied.
-    pub fn take_ready(&mut self, applied: Index) -> Vec<(u64, Option<LeaseLife>)> {
+    pub(crate) fn take_ready(&mut self, applied: Index) -> Vec<(u64, Option<LeaseLife>)> {
         let mut ready = Vec::new();
         while let Some((_, n)) = self.awaited.first().copied().filter(|(at, _)| *at <= applied) {
             self.awaited.pop_first();
@@ -107,17 +107,17 @@ impl Calls {
     }
 
     /// Returns the number of requests waiting for the leader or the store.
-    pub fn pending_count(&self) -> usize {
+    pub(crate) fn pending_count(&self) -> usize {
         self.pending.len() + self.awaiting_apply.len()
     }
 
     /// Whether a response is waiting for the store to catch up.
-    pub fn await_store(&self) -> bool {
+    pub(crate) fn await_store(&self) -> bool {
         !self.awaiting_apply.is_empty()
     }
 
     /// Drops a timed-out request. Returns whether it was pending.
-    pub fn forget(&mut self, n: u64) -> bool {
+    pub(crate) fn forget(&mut self, n: u64) -> bool {
         let awaiting_apply = self.awaiting_apply.remove(&n);
         awaiting_apply.is_some_and(|(index, _)| self.awaited.remove(&(index, n)))
             || self.pending.remove(&n).is_some()

@@ -10,16 +10,16 @@ use core::ops::Bound;
 use crate::types::{LeaseId, Seconds, Ticks};
 
 /// The number of leases that one step visits.
-pub const LEASES_PER_STEP: usize = 1000;
+pub(crate) const LEASES_PER_STEP: usize = 1000;
 /// Spreads the deadlines to at most 800 per second.
 const EXPIRIES_PER_TICK: usize = 8;
 
 /// All leases, ordered by the TTL that a new leader gives them.
-pub type ExpiryOrder = BTreeSet<(Seconds, LeaseId)>;
+pub(crate) type ExpiryOrder = BTreeSet<(Seconds, LeaseId)>;
 
 /// The progress of a new primary through the leases.
 #[derive(Clone, Debug)]
-pub struct Promotion {
+pub(crate) struct Promotion {
     pub started_at: Ticks,
     /// Where the next step starts, unless all leases have been visited.
     cursor: Option<Bound<(Seconds, LeaseId)>>,
@@ -28,29 +28,29 @@ pub struct Promotion {
 }
 
 impl Promotion {
-    pub fn new(started_at: Ticks) -> Self {
+    pub(crate) fn new(started_at: Ticks) -> Self {
         Self { started_at, cursor: Some(Bound::Unbounded), latest: (Ticks(0), 0) }
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.cursor.is_none()
     }
 
     /// Returns the next lease to visit.
-    pub fn next_lease(&mut self, order: &ExpiryOrder) -> Option<LeaseId> {
+    pub(crate) fn next_lease(&mut self, order: &ExpiryOrder) -> Option<LeaseId> {
         let next = order.range((self.cursor?, Bound::Unbounded)).next().copied();
         self.cursor = next.map(Bound::Excluded);
         next.map(|(_, id)| id)
     }
 
     /// Delays `deadline` to the first tick that has capacity for another expiry.
-    pub fn spread(&self, deadline: Ticks) -> Ticks {
+    pub(crate) fn spread(&self, deadline: Ticks) -> Ticks {
         let (latest, count) = self.latest;
         deadline.max(Ticks(latest.0 + u64::from(count == EXPIRIES_PER_TICK)))
     }
 
     /// Counts an expiry at a deadline that [`Self::spread`] returned.
-    pub fn reserve(&mut self, deadline: Ticks) {
+    pub(crate) fn reserve(&mut self, deadline: Ticks) {
         let (latest, count) = self.latest;
         self.latest = (deadline, if deadline == latest { count + 1 } else { 1 });
     }

@@ -17,7 +17,7 @@ use crate::types::{Index, LeaseId, NodeId, Ticks};
 
 /// The origin of a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Caller {
+pub(crate) enum Caller {
     /// A local client, identified by its request number.
     Local(u64),
     /// A client of another member.
@@ -32,7 +32,7 @@ pub enum Caller {
 
 /// A KeepAlive or TimeToLive request on the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Call {
+pub(crate) struct Call {
     pub caller: Caller,
     pub lease: LeaseId,
     /// True for KeepAlive.
@@ -43,19 +43,19 @@ pub struct Call {
 }
 
 impl Call {
-    pub fn new(caller: Caller, lease: LeaseId, renew: bool, arrived_at: Ticks) -> Self {
+    pub(crate) fn new(caller: Caller, lease: LeaseId, renew: bool, arrived_at: Ticks) -> Self {
         Self { caller, lease, renew, arrived_at, is_covered: false }
     }
 
     /// Marks the call's read index as applied.
-    pub fn covered(self) -> Self {
+    pub(crate) fn covered(self) -> Self {
         Self { is_covered: true, ..self }
     }
 }
 
 /// The work of one round.
 #[derive(Clone, Debug, Default)]
-pub struct Batch {
+pub(crate) struct Batch {
     pub calls: Vec<Call>,
     pub expired: Vec<LeaseId>,
     pub started_at: Ticks,
@@ -69,7 +69,7 @@ impl Batch {
 
 /// The rounds of one leader.
 #[derive(Clone, Debug, Default)]
-pub struct Rounds {
+pub(crate) struct Rounds {
     round: u64,
     waiting: Batch,
     in_flight: Option<Batch>,
@@ -83,39 +83,39 @@ pub struct Rounds {
 
 impl Rounds {
     /// Adds a call to the next round.
-    pub fn call(&mut self, call: Call) {
+    pub(crate) fn call(&mut self, call: Call) {
         self.waiting.calls.push(call);
     }
 
     /// Requeues the calls that have not timed out.
-    pub fn retry(&mut self, calls: Vec<Call>, now: Ticks, timeout: Ticks) {
+    pub(crate) fn retry(&mut self, calls: Vec<Call>, now: Ticks, timeout: Ticks) {
         let awaited = calls.into_iter().filter(|call| now.0 - call.arrived_at.0 <= timeout.0);
         self.waiting.calls.extend(awaited);
     }
 
     /// Adds expired leases to the next round.
-    pub fn expired(&mut self, leases: Vec<LeaseId>) {
+    pub(crate) fn expired(&mut self, leases: Vec<LeaseId>) {
         self.waiting.expired.extend(leases);
     }
 
     /// Sets work aside for the duration of a leadership transfer.
-    pub fn postpone(&mut self, calls: impl Iterator<Item = Call>, expired: Vec<LeaseId>) {
+    pub(crate) fn postpone(&mut self, calls: impl Iterator<Item = Call>, expired: Vec<LeaseId>) {
         self.postponed.calls.extend(calls);
         self.postponed.expired.extend(expired);
     }
 
     /// Moves postponed work to the next round.
-    pub fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         self.waiting.calls.append(&mut self.postponed.calls);
         self.waiting.expired.append(&mut self.postponed.expired);
     }
 
-    pub fn should_start(&self) -> bool {
+    pub(crate) fn should_start(&self) -> bool {
         self.in_flight.is_none() && !self.waiting.is_empty()
     }
 
     /// Starts a round and returns its number, if work is waiting and no round is in flight.
-    pub fn start(&mut self, now: Ticks) -> Option<u64> {
+    pub(crate) fn start(&mut self, now: Ticks) -> Option<u64> {
         if !self.should_start() {
             return None;
         }
@@ -126,7 +126,7 @@ impl Rounds {
     }
 
     /// Records a quorum's confirmation. Ignores rounds that started before a leader change.
-    pub fn confirmed(&mut self, round: u64, index: Index) {
+    pub(crate) fn confirmed(&mut self, round: u64, index: Index) {
         let Some(mut batch) = self.in_flight.take_if(|_| round == self.round) else { return };
         let calls: Vec<Call> = batch.calls.extract_if(.., |call| call.is_covered).collect();
         if !calls.is_empty() {
@@ -138,12 +138,12 @@ impl Rounds {
     }
 
     /// Whether a confirmed batch can be served.
-    pub fn has_ready(&self, applied: Index) -> bool {
+    pub(crate) fn has_ready(&self, applied: Index) -> bool {
         !self.covered.is_empty() || self.ready.front().is_some_and(|(index, _)| *index <= applied)
     }
 
     /// Returns the number of queued calls and expired leases.
-    pub fn pending_count(&self) -> usize {
+    pub(crate) fn pending_count(&self) -> usize {
         let batches =
             self.ready.iter().map(|(_, batch)| batch).chain(&self.covered).chain(&self.in_flight);
         batches
@@ -153,12 +153,12 @@ impl Rounds {
     }
 
     /// Whether a confirmed round waits for the store.
-    pub fn await_store(&self) -> bool {
+    pub(crate) fn await_store(&self) -> bool {
         !self.ready.is_empty() || !self.covered.is_empty()
     }
 
     /// Returns the confirmed batches that can be served at `applied`.
-    pub fn take_ready(&mut self, applied: Index) -> Vec<Batch> {
+    pub(crate) fn take_ready(&mut self, applied: Index) -> Vec<Batch> {
         let ready = self.ready.iter().take_while(|(index, _)| *index <= applied).count();
         if ready == 0 && self.covered.is_empty() {
             return Vec::new(); // The common case.
@@ -168,7 +168,7 @@ impl Rounds {
 
     /// Drops timed-out calls. Expired leases stay in their batch, because a later round would make
     /// them wait for a higher index.
-    pub fn drop_timed_out(&mut self, now: Ticks, timeout: Ticks) {
+    pub(crate) fn drop_timed_out(&mut self, now: Ticks, timeout: Ticks) {
         // Calls pile up while a round is unconfirmed. Doubling the timeout amortizes the scan.
         if self.waiting.calls.first().is_some_and(|call| now.0 - call.arrived_at.0 > 2 * timeout.0)
         {
@@ -186,7 +186,7 @@ impl Rounds {
     }
 
     /// Discards all rounds after a leader change. The callers retry.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         // Keep counting, so that a late confirmation matches no round.
         *self = Self { round: self.round + 1, ..Self::default() };
     }

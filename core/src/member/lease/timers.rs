@@ -36,11 +36,11 @@ const CHECK_INTERVAL: Ticks = Ticks::from_millis(500);
 /// Limits expiry to 1,000 leases per second (LE-4).
 const EXPIRIES_PER_CHECK: usize = 500;
 /// The maximum number of leases in one checkpoint entry.
-pub const CHECKPOINTS_PER_ENTRY: usize = 1000;
+pub(crate) const CHECKPOINTS_PER_ENTRY: usize = 1000;
 
 /// All leases, and their deadlines while this member is primary.
 #[derive(Clone, Debug)]
-pub struct Timers {
+pub(crate) struct Timers {
     spans: BTreeMap<LeaseId, Span>,
     order: ExpiryOrder,
     primary: Option<Primary>,
@@ -90,7 +90,7 @@ enum Stage {
 
 /// The result of an attempt to renew a lease.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Renewal {
+pub(crate) enum Renewal {
     NotFound,
     /// The deadline has passed, but the expiry is not applied yet.
     Expired,
@@ -103,19 +103,19 @@ pub enum Renewal {
 
 /// The work that [`Timers::check`] found.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Due {
+pub(crate) struct Due {
     pub expired: Vec<LeaseId>,
     pub checkpoints: Vec<LeaseRemaining>,
 }
 
 impl Timers {
-    pub fn new(interval: Ticks) -> Self {
+    pub(crate) fn new(interval: Ticks) -> Self {
         Self { spans: BTreeMap::new(), order: ExpiryOrder::new(), primary: None, interval }
     }
 
     /// Mirrors an applied lease change. A new lease's TTL starts when the leader applies the grant,
     /// which is always after the client's request.
-    pub fn on_applied(&mut self, fact: &Fact, now: Ticks) {
+    pub(crate) fn on_applied(&mut self, fact: &Fact, now: Ticks) {
         match *fact {
             Fact::Restored => {
                 self.spans.clear();
@@ -155,19 +155,19 @@ impl Timers {
     }
 
     /// Whether this member is primary in this term.
-    pub fn is_primary(&self, term: Term) -> bool {
+    pub(crate) fn is_primary(&self, term: Term) -> bool {
         self.primary.as_ref().is_some_and(|primary| primary.term == term)
     }
 
     /// Makes this member primary. Every lease gets its remaining TTL plus `grace`, and clustered
     /// deadlines are spread out (LE-7). [`Self::continue_promotion`] does the work.
-    pub fn promote(&mut self, term: Term, now: Ticks, grace: Ticks) {
+    pub(crate) fn promote(&mut self, term: Term, now: Ticks, grace: Ticks) {
         let start = Ticks(now.0 + grace.0);
         self.primary = Some(Primary::new(term, now, start));
     }
 
     /// Starts the timers of at most `limit` inherited leases.
-    pub fn continue_promotion(&mut self, limit: usize) {
+    pub(crate) fn continue_promotion(&mut self, limit: usize) {
         let Some(primary) = &mut self.primary else { return };
         for _ in 0..limit {
             let Some(id) = primary.promotion.next_lease(&self.order) else { return };
@@ -188,18 +188,18 @@ impl Timers {
     }
 
     /// Drops all deadlines.
-    pub fn demote(&mut self) {
+    pub(crate) fn demote(&mut self) {
         self.primary = None;
     }
 
-    pub fn is_check_due(&self, now: Ticks) -> bool {
+    pub(crate) fn is_check_due(&self, now: Ticks) -> bool {
         self.primary
             .as_ref()
             .is_some_and(|primary| primary.next_check <= now && !self.spans.is_empty())
     }
 
     /// Collects a bounded number of expired leases and due checkpoints.
-    pub fn check(&mut self, now: Ticks) -> Due {
+    pub(crate) fn check(&mut self, now: Ticks) -> Due {
         let mut due = Due::default();
         let Some(primary) = &mut self.primary else { return due };
         primary.next_check = Ticks(now.0 + CHECK_INTERVAL.0);
@@ -225,7 +225,7 @@ impl Timers {
     }
 
     /// Marks a lease as expired without waiting for a check to reach it.
-    pub fn expire_now(&mut self, id: LeaseId) {
+    pub(crate) fn expire_now(&mut self, id: LeaseId) {
         let primary = self.primary.as_mut().expect("only the primary expires leases");
         let deadline = primary.timer(id).deadline;
         if primary.ends.remove(&(deadline, id)) {
@@ -235,7 +235,7 @@ impl Timers {
 
     /// Returns the entry that revokes an expired lease, at most once. Returns `None` if the lease
     /// was removed during the round, even if a new lease has reused its ID.
-    pub fn take_revocation(&mut self, id: LeaseId) -> Option<LeaseEnd> {
+    pub(crate) fn take_revocation(&mut self, id: LeaseId) -> Option<LeaseEnd> {
         let timer = self.primary.as_mut()?.timers.get_mut(&id)?;
         let span = self.spans.get(&id).filter(|_| timer.stage == Stage::Expired)?;
         timer.stage = Stage::Revoking;
@@ -244,7 +244,7 @@ impl Timers {
 
     /// Renews a lease. An applied or in-flight checkpoint must be reset first, or the next leader
     /// would use it and expire the lease before the acknowledged TTL has elapsed.
-    pub fn renew(&mut self, id: LeaseId, now: Ticks) -> Renewal {
+    pub(crate) fn renew(&mut self, id: LeaseId, now: Ticks) -> Renewal {
         self.ensure_timer(id);
         let Some(span) = self.spans.get(&id) else { return Renewal::NotFound };
         let primary = self.primary.as_mut().expect("only the primary renews leases");
@@ -266,14 +266,14 @@ impl Timers {
     }
 
     /// Whether a renewal would have to wait for an entry.
-    pub fn needs_entry(&mut self, id: LeaseId, now: Ticks) -> bool {
+    pub(crate) fn needs_entry(&mut self, id: LeaseId, now: Ticks) -> bool {
         self.ensure_timer(id);
         let timer = self.primary.as_ref().and_then(|primary| primary.timers.get(&id));
         timer.is_some_and(|timer| has_passed(timer.deadline, now) || timer.may_have_checkpoint())
     }
 
     /// Returns the granted and remaining TTL in whole seconds, if the lease exists.
-    pub fn life(&mut self, id: LeaseId, now: Ticks) -> Option<LeaseLife> {
+    pub(crate) fn life(&mut self, id: LeaseId, now: Ticks) -> Option<LeaseLife> {
         self.ensure_timer(id);
         let span = self.spans.get(&id)?;
         let primary = self.primary.as_ref().expect("only the primary has deadlines");
@@ -283,7 +283,7 @@ impl Timers {
     }
 
     /// Whether an expiry, checkpoint or reset of the lease is proposed but not yet applied.
-    pub fn has_entry_in_flight(&self, id: LeaseId) -> bool {
+    pub(crate) fn has_entry_in_flight(&self, id: LeaseId) -> bool {
         let timer = self.primary.as_ref().and_then(|primary| primary.timers.get(&id));
         timer.is_some_and(|timer| timer.stage == Stage::Revoking || timer.in_flight > 0)
     }

@@ -9,7 +9,7 @@ use crate::watch::{Ids, WatchId, WatchRejection};
 
 /// One stream.
 #[derive(Debug, Default)]
-pub struct Client {
+pub(crate) struct Client {
     /// The watches, by client-side ID.
     pub watches: BTreeMap<WatchId, Watch>,
     /// Pending requests, starting with the first that awaits the member.
@@ -26,7 +26,7 @@ pub struct Client {
 
 /// One watch of a client.
 #[derive(Debug)]
-pub struct Watch {
+pub(crate) struct Watch {
     /// The watched range and options.
     pub spec: WatchSpec,
     /// The watcher that feeds it, or `None` while it is suspended.
@@ -44,7 +44,7 @@ pub struct Watch {
 
 /// A pending client request.
 #[derive(Clone, Debug)]
-pub enum PendingRequest {
+pub(crate) enum PendingRequest {
     /// A create request, which awaits its upstream watcher.
     Create {
         watcher: WatchId,
@@ -61,7 +61,7 @@ pub enum PendingRequest {
 
 impl PendingRequest {
     /// Converts a create request that the given watcher will serve.
-    pub fn create(watcher: WatchId, request: &WatchCreateRequest) -> Self {
+    pub(crate) fn create(watcher: WatchId, request: &WatchCreateRequest) -> Self {
         let watch_id = Some(WatchId(request.watch_id)).filter(|watch_id| watch_id.0 != 0);
         let WatchCreateRequest { progress_notify: progress, fragment, .. } = *request;
         Self::Create { watcher, name: watch_id, progress, fragment }
@@ -70,19 +70,19 @@ impl PendingRequest {
 
 impl Client {
     /// Assigns the ID of a new watch, by the same rules as a member.
-    pub fn assign_id(&mut self, wanted: Option<WatchId>) -> Result<WatchId, WatchRejection> {
+    pub(crate) fn assign_id(&mut self, wanted: Option<WatchId>) -> Result<WatchId, WatchRejection> {
         self.ids.allocate(wanted, |watch_id| self.watches.contains_key(&watch_id))
     }
 
     /// Removes a watch that the client canceled.
-    pub fn cancel(&mut self, watch_id: WatchId) -> Option<Watch> {
+    pub(crate) fn cancel(&mut self, watch_id: WatchId) -> Option<Watch> {
         self.watches
             .remove(&watch_id)
             .inspect(|watch| _ = self.lagging.remove(&(watch.from, watch_id)))
     }
 
     /// Suspends a watch at revision `from`. Returns its former watcher.
-    pub fn suspend(&mut self, watch_id: WatchId, from: i64) -> Option<WatchId> {
+    pub(crate) fn suspend(&mut self, watch_id: WatchId, from: i64) -> Option<WatchId> {
         self.lagging.insert((from, watch_id));
         let watch =
             self.watches.get_mut(&watch_id).expect("a watcher knows only watches that are there");
@@ -91,7 +91,7 @@ impl Client {
     }
 
     /// Takes the suspended watch that lags most, if at most `max_unread` bytes are queued.
-    pub fn next_lagging(&mut self, max_unread: usize) -> Option<WatchId> {
+    pub(crate) fn next_lagging(&mut self, max_unread: usize) -> Option<WatchId> {
         (self.queued <= max_unread)
             .then(|| self.lagging.pop_first())
             .flatten()
@@ -99,30 +99,30 @@ impl Client {
     }
 
     /// Removes a watch that the member canceled.
-    pub fn end(&mut self, watch_id: WatchId) {
+    pub(crate) fn end(&mut self, watch_id: WatchId) {
         self.watches.remove(&watch_id);
         self.ids.record_canceled(watch_id);
     }
 
     /// Counts a request. Returns whether the client has too many unread or pending ones.
-    pub fn has_too_many_requests(&mut self, limits: Limits) -> bool {
+    pub(crate) fn has_too_many_requests(&mut self, limits: Limits) -> bool {
         self.requests = if self.is_full(limits.queue) { self.requests + 1 } else { 0 };
         self.requests > limits.unread_requests || self.waiting.len() >= limits.waiting
     }
 
     /// Records bytes sent to the client.
-    pub fn on_sent(&mut self, bytes: usize) {
+    pub(crate) fn on_sent(&mut self, bytes: usize) {
         self.queued += bytes;
     }
 
     /// Records bytes that the client has read.
-    pub fn on_read(&mut self, bytes: usize) {
+    pub(crate) fn on_read(&mut self, bytes: usize) {
         let left = self.queued.checked_sub(bytes);
         self.queued = left.expect("a client reads no more than was sent");
     }
 
     /// Whether the queue is too full for more events.
-    pub fn is_full(&self, limit: usize) -> bool {
+    pub(crate) fn is_full(&self, limit: usize) -> bool {
         self.queued >= limit
     }
 }

@@ -23,11 +23,11 @@ use crate::api::etcdserverpb::WatchCreateRequest;
 use crate::watch::{StreamId, WatchId};
 
 /// Identifies a watch by its stream and client-side ID.
-pub type WatchKey = (StreamId, WatchId);
+pub(crate) type WatchKey = (StreamId, WatchId);
 
 /// The range and options of a watch. Only watches with equal specs share a watcher.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct WatchSpec {
+pub(crate) struct WatchSpec {
     key: Bytes,
     range_end: Bytes,
     filters: Vec<i32>,
@@ -36,7 +36,7 @@ pub struct WatchSpec {
 
 /// A watcher at the member.
 #[derive(Debug)]
-pub struct UpstreamWatcher {
+pub(crate) struct UpstreamWatcher {
     /// What it delivers.
     pub spec: WatchSpec,
     /// The next revision that it may deliver, or `None` until the member has chosen it. A negative
@@ -58,7 +58,7 @@ pub struct UpstreamWatcher {
 
 /// The watchers that have the same spec.
 #[derive(Debug, Default)]
-pub struct WatcherGroup {
+pub(crate) struct WatcherGroup {
     /// All watchers in the group, including `main`.
     pub all: BTreeSet<WatchId>,
     /// The only synced watcher, which takes over the others' watches.
@@ -74,7 +74,7 @@ impl WatcherGroup {
 
 impl WatchSpec {
     /// Copies the spec from a request, so that it does not pin the receive buffer.
-    pub fn of(create: &WatchCreateRequest) -> Self {
+    pub(crate) fn of(create: &WatchCreateRequest) -> Self {
         let mut filters = create.filters.clone();
         filters.sort_unstable();
         filters.dedup();
@@ -89,7 +89,7 @@ impl WatchSpec {
 
 impl UpstreamWatcher {
     /// Creates a watcher that starts at revision `start`, or at the next one if that is 0.
-    pub fn new(spec: WatchSpec, start: i64) -> Self {
+    pub(crate) fn new(spec: WatchSpec, start: i64) -> Self {
         let next = Some(start).filter(|start| *start != 0);
         let (is_created, is_synced, creator) = (false, false, None);
         let watches = BTreeSet::new();
@@ -106,7 +106,7 @@ impl UpstreamWatcher {
     }
 
     /// Builds the upstream create request.
-    pub fn request(&self, id: WatchId) -> WatchCreateRequest {
+    pub(crate) fn request(&self, id: WatchId) -> WatchCreateRequest {
         WatchCreateRequest {
             key: self.spec.key.clone(),
             range_end: self.spec.range_end.clone(),
@@ -122,7 +122,7 @@ impl UpstreamWatcher {
     }
 
     /// Records that everything before `next` was delivered.
-    pub fn advance(&mut self, next: i64) {
+    pub(crate) fn advance(&mut self, next: i64) {
         self.next = self.next.max(Some(next));
         self.is_synced |= self.is_created && next > self.sync_revision;
     }

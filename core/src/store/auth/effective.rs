@@ -17,14 +17,14 @@ use crate::api::KeyRange;
 use crate::api::authpb::permission::Type;
 
 /// The roles of a user, by name.
-pub type Roles = BTreeSet<Arc<str>>;
+pub(crate) type Roles = BTreeSet<Arc<str>>;
 
 /// The permissions of each set of roles in use, and its number of users.
-pub type SharedPermissions = BTreeMap<Arc<Roles>, (Arc<EffectivePermissions>, usize)>;
+pub(crate) type SharedPermissions = BTreeMap<Arc<Roles>, (Arc<EffectivePermissions>, usize)>;
 
 /// The keys that a user may read and write.
 #[derive(PartialEq, Eq, Debug)]
-pub struct EffectivePermissions {
+pub(crate) struct EffectivePermissions {
     /// Whether the user has the role `root`.
     pub is_root: bool,
     pub read: KeySet,

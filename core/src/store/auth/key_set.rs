@@ -19,14 +19,14 @@ type End = Option<Vec<u8>>;
 
 /// A set of keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct KeySet {
+pub(crate) struct KeySet {
     /// The first key and the end of each interval, in order.
     intervals: Vec<(Vec<u8>, End)>,
 }
 
 impl KeySet {
     /// Creates the union of `ranges`.
-    pub fn new<'a>(ranges: impl Iterator<Item = KeyRange<'a>>) -> Self {
+    pub(crate) fn new<'a>(ranges: impl Iterator<Item = KeyRange<'a>>) -> Self {
         let mut all: Vec<(Vec<u8>, End)> =
             ranges.filter(|range| !range.is_empty()).map(interval).collect();
         all.sort();
@@ -42,7 +42,7 @@ impl KeySet {
 
     /// Whether the set contains every key of `range`. For an empty range, it must contain the start
     /// key.
-    pub fn covers(&self, range: KeyRange<'_>) -> bool {
+    pub(crate) fn covers(&self, range: KeyRange<'_>) -> bool {
         let range = match range {
             KeyRange::Span(first, _) if range.is_empty() => KeyRange::One(first),
             KeyRange::One(_) | KeyRange::Span(..) | KeyRange::From(_) => range,
@@ -60,7 +60,10 @@ impl KeySet {
 
     /// Whether the set contains all keys of a sorted collection. `first_from` returns its first key
     /// at or after the argument, and is called once per interval rather than once per key.
-    pub fn covers_all<'a>(&self, mut first_from: impl FnMut(&[u8]) -> Option<&'a [u8]>) -> bool {
+    pub(crate) fn covers_all<'a>(
+        &self,
+        mut first_from: impl FnMut(&[u8]) -> Option<&'a [u8]>,
+    ) -> bool {
         let mut from: &[u8] = &[];
         while let Some(key) = first_from(from) {
             match self.end_around(key) {

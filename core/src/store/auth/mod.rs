@@ -38,7 +38,8 @@ use crate::api::RequestError;
 use crate::api::authpb::Permission;
 use crate::api::authpb::permission::Type;
 
-pub use self::permit::{Authorizer, Target, command_target};
+pub(crate) use self::permit::Authorizer;
+pub use self::permit::{Target, command_target};
 
 /// The user and the role that may do everything.
 const ROOT: &str = "root";

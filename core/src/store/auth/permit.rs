@@ -103,13 +103,13 @@ fn auth_method(change: &Change) -> Method {
 }
 
 /// Checks the permissions for a request. Access to a lease depends on its attached keys.
-pub struct Authorizer<'a> {
+pub(crate) struct Authorizer<'a> {
     pub auth: &'a Auth,
     pub leases: &'a Leases,
 }
 
 impl Authorizer<'_> {
-    pub fn permit(
+    pub(crate) fn permit(
         &self,
         subject: &Subject,
         method: Method,

@@ -20,27 +20,27 @@ use alloc::vec::Vec;
 use core::mem::{replace, take};
 
 /// The size of a page.
-pub const PAGE_SIZE: usize = 4096;
-pub const HEADER_LEN: usize = 16;
-pub const ELEMENT_LEN: usize = 16;
+pub(crate) const PAGE_SIZE: usize = 4096;
+pub(crate) const HEADER_LEN: usize = 16;
+pub(crate) const ELEMENT_LEN: usize = 16;
 /// The size of a bucket's header: its root page, and a sequence number that etcd does not use.
-pub const BUCKET_HEADER_LEN: usize = 16;
+pub(crate) const BUCKET_HEADER_LEN: usize = 16;
 
-pub const BRANCH: u16 = 0x01;
-pub const LEAF: u16 = 0x02;
-pub const META: u16 = 0x04;
+pub(crate) const BRANCH: u16 = 0x01;
+pub(crate) const LEAF: u16 = 0x02;
+pub(crate) const META: u16 = 0x04;
 const FREE: u16 = 0x10;
 /// Marks an element that is a bucket.
-pub const IS_BUCKET: u32 = 0x01;
+pub(crate) const IS_BUCKET: u32 = 0x01;
 
-pub const MAGIC: u32 = 0xed0c_daed;
-pub const VERSION: u32 = 2;
+pub(crate) const MAGIC: u32 = 0xed0c_daed;
+pub(crate) const VERSION: u32 = 2;
 /// The page ID of the freelist.
 const FREE_LIST: u64 = 2;
 
 /// A sink that counts a file's pages, and optionally encodes them.
 #[derive(Debug)]
-pub struct Pages {
+pub(crate) struct Pages {
     next: u64,
     /// The output that has not been taken yet, or `None` when only counting.
     out: Option<Vec<u8>>,
@@ -48,7 +48,7 @@ pub struct Pages {
 
 /// A B+ tree that is built in ascending key order. The leaves are level 0.
 #[derive(Debug)]
-pub struct Tree(Vec<Node>);
+pub(crate) struct Tree(Vec<Node>);
 
 /// A page under construction. Its buffers are reused for all pages of its level.
 #[derive(Debug, Default)]
@@ -80,12 +80,12 @@ enum Kind {
 
 impl Pages {
     /// Creates a sink that only counts pages.
-    pub fn counting() -> Self {
+    pub(crate) fn counting() -> Self {
         Self { next: FREE_LIST + 1, out: None }
     }
 
     /// Creates a sink for a file of `total` pages, of which the last is the root.
-    pub fn writing(total: u64) -> Self {
+    pub(crate) fn writing(total: u64) -> Self {
         let mut out = Vec::new();
         write_meta(&mut out, 0, total);
         write_meta(&mut out, 1, total);
@@ -95,17 +95,17 @@ impl Pages {
     }
 
     /// Whether pages are only counted.
-    pub fn is_counting(&self) -> bool {
+    pub(crate) fn is_counting(&self) -> bool {
         self.out.is_none()
     }
 
     /// Returns the number of pages so far.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.next
     }
 
     /// Takes the bytes written since the last call.
-    pub fn take(&mut self) -> Vec<u8> {
+    pub(crate) fn take(&mut self) -> Vec<u8> {
         // The next chunk will be about as large.
         let next = |out: &mut Vec<u8>| replace(out, Vec::with_capacity(out.len()));
         self.out.as_mut().map(next).unwrap_or_default()
@@ -133,23 +133,23 @@ impl Pages {
 
 impl Tree {
     /// Creates a tree with one empty leaf.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(vec![Node::default()])
     }
 
     /// Appends a key-value. Keys must be added in ascending order.
-    pub fn add(&mut self, pages: &mut Pages, key: &[u8], value: &[u8]) {
+    pub(crate) fn add(&mut self, pages: &mut Pages, key: &[u8], value: &[u8]) {
         self.push(pages, 0, key, value, Kind::Pair);
     }
 
     /// Appends a bucket with the given root page.
-    pub fn add_bucket(&mut self, pages: &mut Pages, name: &str, root: u64) {
+    pub(crate) fn add_bucket(&mut self, pages: &mut Pages, name: &str, root: u64) {
         let value = [root, 0].map(u64::to_le_bytes);
         self.push(pages, 0, name.as_bytes(), value.as_flattened(), Kind::Bucket);
     }
 
     /// Writes the partly filled pages, and returns the root's ID.
-    pub fn finish(mut self, pages: &mut Pages) -> u64 {
+    pub(crate) fn finish(mut self, pages: &mut Pages) -> u64 {
         let mut level = 0;
         while level + 1 < self.0.len() {
             // Add the child even if it overflows. etcd panics when it deletes under a branch with a
@@ -252,7 +252,7 @@ fn write_meta(out: &mut Vec<u8>, number: u64, total: u64) {
     out.resize(end, 0);
 }
 
-pub fn fnv1a(bytes: &[u8]) -> u64 {
+pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
         (sum ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })

@@ -30,11 +30,11 @@ use crate::types::LeaseId;
 type Pairs = Vec<(Bytes, Bytes)>;
 
 /// A bucket's name and sorted key-values.
-pub type Table = (&'static str, Pairs);
+pub(crate) type Table = (&'static str, Pairs);
 
 /// etcd's encoding of a lease. `remaining` is 0 unless there was a checkpoint.
 #[derive(Clone, PartialEq, Message)]
-pub struct Lease {
+pub(crate) struct Lease {
     #[prost(int64, tag = "1")]
     pub id: i64,
     #[prost(int64, tag = "2")]
@@ -45,7 +45,7 @@ pub struct Lease {
 
 /// etcd's encoding of a user.
 #[derive(Clone, PartialEq, Message)]
-pub struct User {
+pub(crate) struct User {
     #[prost(bytes = "bytes", tag = "1")]
     pub name: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -58,7 +58,7 @@ pub struct User {
 
 /// etcd's encoding of a role.
 #[derive(Clone, PartialEq, Message)]
-pub struct Role {
+pub(crate) struct Role {
     #[prost(bytes = "bytes", tag = "1")]
     pub name: Bytes,
     #[prost(message, repeated, tag = "2")]
@@ -66,7 +66,7 @@ pub struct Role {
 }
 
 /// Returns all buckets except `key`.
-pub fn tables(store: &Store) -> Vec<Table> {
+pub(crate) fn tables(store: &Store) -> Vec<Table> {
     let auth = store.auth();
     let enabled = vec![u8::from(auth.is_enabled())];
     let (roles, users) = roles_and_users(store);

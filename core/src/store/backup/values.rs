@@ -13,7 +13,7 @@ use crate::store::{Archive, Damage, Revision, pair_at};
 const MAX_BYTES: usize = 1 << 20;
 
 /// Serves a restored store's values from the validated backup file.
-pub struct BackupValues<F> {
+pub(crate) struct BackupValues<F> {
     pub database: Database<F>,
     pub revision: i64,
     pub abort: fn(Damage) -> !,

@@ -47,7 +47,6 @@ pub trait Archive: fmt::Debug + Send + Sync {
     }
 
     /// Returns the storage for records that readers need after their rows are deleted.
-    #[doc(hidden)]
     fn spill_file(&self) -> Option<&dyn SpillFile> {
         None
     }
@@ -64,7 +63,7 @@ pub struct Recent {
 
 /// The state of the archiving sweep.
 #[derive(Clone, Debug)]
-pub struct Archiving {
+pub(crate) struct Archiving {
     archive: Arc<dyn Archive>,
     recent: Recent,
     /// The next change to visit.
@@ -80,7 +79,7 @@ pub struct Archiving {
 
 /// Stands in for the backend during loading, when it has every record but is not yet readable.
 #[derive(Debug)]
-pub struct Loading;
+pub(crate) struct Loading;
 
 impl Archive for Loading {
     fn written(&self) -> i64 {
@@ -94,7 +93,7 @@ impl Archive for Loading {
 
 impl Archiving {
     /// Accounts for a new change. `replaced` is the size of the record that it superseded.
-    pub fn note(&mut self, at: Revision, len: usize, replaced: Option<usize>) {
+    pub(crate) fn note(&mut self, at: Revision, len: usize, replaced: Option<usize>) {
         self.changes += 1;
         self.bytes += len as u64;
         if let Some(replaced) = replaced {
@@ -107,7 +106,7 @@ impl Archiving {
     }
 
     /// Accounts for a record that compaction removed.
-    pub fn forget(&mut self, at: Revision, len: usize) {
+    pub(crate) fn forget(&mut self, at: Revision, len: usize) {
         if at >= self.next {
             self.changes -= 1;
             self.bytes -= len as u64;
@@ -124,7 +123,7 @@ impl Archiving {
 
 impl KeySpace {
     /// Enables archiving of the superseded records that are older than `recent`.
-    pub fn archive_in(&mut self, archive: Arc<dyn Archive>, recent: Recent) {
+    pub(crate) fn archive_in(&mut self, archive: Arc<dyn Archive>, recent: Recent) {
         if let Some(archiving) = &mut self.archiving {
             (archiving.archive, archiving.recent) = (archive, recent);
             return;
@@ -144,37 +143,37 @@ impl KeySpace {
     }
 
     /// Enables the eviction of current values too.
-    pub fn limit_cache(&mut self, bytes: u64) {
+    pub(crate) fn limit_cache(&mut self, bytes: u64) {
         self.cache = Some(Cache::new(bytes, &mut self.records));
     }
 
     /// Returns the size of the cached values, if there is a cache.
-    pub fn cached_bytes(&self) -> Option<u64> {
+    pub(crate) fn cached_bytes(&self) -> Option<u64> {
         self.cache.as_ref().map(|_| self.records.cached_bytes())
     }
 
     /// Offers loaded values to the cache. Returns whether it was full.
-    pub fn cache(&mut self, values: &Values) -> bool {
+    pub(crate) fn cache(&mut self, values: &Values) -> bool {
         let (Some(cache), Some(all)) = (&mut self.cache, &self.archiving) else { return false };
         let loaded = values.loaded_from(&all.archive).map(|loaded| (loaded, values.costly()));
         loaded.is_some_and(|loaded| cache.admit(&mut self.records, loaded, all.archive.written()))
     }
 
     /// Whether an archiving step is due.
-    pub fn has_to_archive(&self) -> bool {
+    pub(crate) fn has_to_archive(&self) -> bool {
         let is_due = |all: &Archiving| all.exceeds(1) && all.next.main <= all.archive.written();
         self.archiving.as_ref().is_some_and(is_due) || self.has_to_evict()
     }
 
     /// Whether the cache is over its capacity, and an archiving step can reduce it.
-    pub fn has_to_evict(&self) -> bool {
+    pub(crate) fn has_to_evict(&self) -> bool {
         let both = self.cache.as_ref().zip(self.backend());
         both.is_some_and(|(cache, backend)| cache.has_to_evict(&self.records, backend.written()))
     }
 
     /// Archives superseded records until recent history is down to half its limits, then evicts
     /// values until the cache fits. Returns the part of `budget` that it used.
-    pub fn archive(&mut self, budget: usize) -> usize {
+    pub(crate) fn archive(&mut self, budget: usize) -> usize {
         let Some(archiving) = &mut self.archiving else { return 0 };
         let written = archiving.archive.written(); // Only rows in the backend may be archived.
         let (mut replaced, mut visited) = (Vec::new(), 0);

@@ -24,7 +24,7 @@ const ADMISSION_BUDGET: usize = 1000;
 
 /// The eviction policy.
 #[derive(Clone, Debug)]
-pub struct Cache {
+pub(crate) struct Cache {
     capacity: u64,
     /// The next written record to evict.
     next: Revision,
@@ -34,25 +34,25 @@ pub struct Cache {
 }
 
 impl Cache {
-    pub fn new(capacity: u64, records: &mut Records) -> Self {
+    pub(crate) fn new(capacity: u64, records: &mut Records) -> Self {
         // The simulator's tiny caches evict its tiny values.
         records.count_values_from(MIN_VALUE.min(capacity >> 10) as usize);
         let next = Revision { main: 0, sub: 0 };
         Self { capacity, next, admitted: VecDeque::new(), admitted_bytes: 0 }
     }
 
-    pub fn has_space(&self, records: &Records, bytes: usize) -> bool {
+    pub(crate) fn has_space(&self, records: &Records, bytes: usize) -> bool {
         records.cached_bytes() + bytes as u64 <= self.capacity
     }
 
     /// Whether an eviction is due, given that the backend has the revisions up to `written`.
-    pub fn has_to_evict(&self, records: &Records, written: i64) -> bool {
+    pub(crate) fn has_to_evict(&self, records: &Records, written: i64) -> bool {
         self.is_overfull(records)
             && (!self.admitted.is_empty() || self.oldest_written(records, written).is_some())
     }
 
     /// Evicts until the cache fits. Returns the part of `budget` that it used.
-    pub fn evict(&mut self, records: &mut Records, written: i64, budget: usize) -> usize {
+    pub(crate) fn evict(&mut self, records: &mut Records, written: i64, budget: usize) -> usize {
         let mut spent = 0;
         while spent < budget
             && self.is_overfull(records)
@@ -64,7 +64,7 @@ impl Cache {
     }
 
     /// Caches the records of one load, and evicts others to make space. Returns whether it was full.
-    pub fn admit(
+    pub(crate) fn admit(
         &mut self,
         records: &mut Records,
         (loaded, costly): (&[(Revision, Record)], &[Revision]),

@@ -17,7 +17,7 @@ use crate::api::etcdserverpb::RangeRequest;
 
 /// A set of records.
 #[derive(Debug)]
-pub enum Scope {
+pub(crate) enum Scope {
     /// Exactly these, in order.
     Records(Vec<Revision>),
     /// The versions of a range that were live at revision `at`.
@@ -28,7 +28,7 @@ pub enum Scope {
 
 /// The records that one reader needs.
 #[derive(Debug)]
-pub struct Claim {
+pub(crate) struct Claim {
     pub id: u64,
     /// Removal up to this compact revision does not affect the reader.
     pub compacted: Option<i64>,
@@ -39,7 +39,7 @@ pub struct Claim {
 
 /// The claims on one keyspace.
 #[derive(Debug, Default)]
-pub struct Claims(SpinMutex<Registry>);
+pub(crate) struct Claims(SpinMutex<Registry>);
 
 #[derive(Debug, Default)]
 struct Registry {
@@ -53,19 +53,19 @@ impl RefUnwindSafe for Claim {}
 impl RefUnwindSafe for Claims {}
 
 impl Scope {
-    pub fn records(references: impl Iterator<Item = Reference>) -> Self {
+    pub(crate) fn records(references: impl Iterator<Item = Reference>) -> Self {
         let mut revisions: Vec<Revision> = references.map(Reference::at).collect();
         revisions.sort_unstable();
         Self::Records(revisions)
     }
 
     /// The keys of `request` from `first` on.
-    pub fn keys(request: &RangeRequest, first: &[u8], at: i64) -> Self {
+    pub(crate) fn keys(request: &RangeRequest, first: &[u8], at: i64) -> Self {
         Self::Keys { key: first.to_vec(), range_end: request.range_end.to_vec(), at }
     }
 
     /// The records from `from` through the main revision `last`.
-    pub fn stored(from: Revision, last: i64) -> Self {
+    pub(crate) fn stored(from: Revision, last: i64) -> Self {
         Self::Stored(from..Revision { main: last, sub: u32::MAX })
     }
 
@@ -97,7 +97,7 @@ impl Scope {
 
 impl Claim {
     /// Returns the claimed records among `removed`, which is in revision order.
-    pub fn select<'a>(&self, removed: &[&'a Removed]) -> Vec<&'a Removed> {
+    pub(crate) fn select<'a>(&self, removed: &[&'a Removed]) -> Vec<&'a Removed> {
         let scope = self.scope.lock();
         let Range { start, end } = scope.bounds();
         let from_start = removed[removed.partition_point(|it| it.at < start)..].iter().copied();
@@ -105,23 +105,23 @@ impl Claim {
     }
 
     /// Whether the reader may look up its records by key.
-    pub fn is_by_key(&self) -> bool {
+    pub(crate) fn is_by_key(&self) -> bool {
         matches!(*self.scope.lock(), Scope::Keys { .. })
     }
 
     /// Replaces the scope with a subset of it.
-    pub fn shrink(&self, scope: Scope) {
+    pub(crate) fn shrink(&self, scope: Scope) {
         *self.scope.lock() = scope;
     }
 
-    pub fn is_in(&self, registry: &Arc<Claims>) -> bool {
+    pub(crate) fn is_in(&self, registry: &Arc<Claims>) -> bool {
         Arc::ptr_eq(&self.registry, registry)
     }
 }
 
 impl Claims {
     /// Registers a claim, which lasts until it is dropped.
-    pub fn add(self: &Arc<Self>, compacted: Option<i64>, scope: Scope) -> Arc<Claim> {
+    pub(crate) fn add(self: &Arc<Self>, compacted: Option<i64>, scope: Scope) -> Arc<Claim> {
         let Registry { claims, next_id } = &mut *self.0.lock();
         if claims.len() == claims.capacity() {
             claims.retain(|claim| claim.strong_count() > 0);
@@ -134,12 +134,12 @@ impl Claims {
         claim
     }
 
-    pub fn active(&self) -> Vec<Arc<Claim>> {
+    pub(crate) fn active(&self) -> Vec<Arc<Claim>> {
         self.0.lock().claims.iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Returns the number of references to all claims.
-    pub fn holders(&self) -> usize {
+    pub(crate) fn holders(&self) -> usize {
         self.0.lock().claims.iter().map(Weak::strong_count).sum()
     }
 }

@@ -29,11 +29,11 @@ use super::{KeySpace, Kind, Record, Revision, Spill, Stored, blocking};
 use crate::api::RequestError;
 
 /// A step that may retain records ends once it has removed this many bytes, to bound the copying.
-pub const MAX_SPILL_BYTES: usize = 4 << 20;
+pub(crate) const MAX_SPILL_BYTES: usize = 4 << 20;
 
 /// A record that a step has removed.
 #[derive(Debug)]
-pub struct Removed {
+pub(crate) struct Removed {
     pub at: Revision,
     pub stored: Stored,
     /// The first main revision at which it was no longer visible.
@@ -42,7 +42,7 @@ pub struct Removed {
 
 /// The compact revision, and the progress of removal.
 #[derive(Clone, Debug, Default)]
-pub struct Removal {
+pub(crate) struct Removal {
     /// The compact revision, which limits reads.
     compacted: Option<i64>,
     /// The newest compact revision up to which removal is finished.
@@ -69,7 +69,7 @@ pub enum Left {
 
 impl Removal {
     /// Restores the state after a restart. An unfinished removal starts over (KV-28).
-    pub fn at(compacted: Option<i64>, finished: Option<i64>) -> Self {
+    pub(crate) fn at(compacted: Option<i64>, finished: Option<i64>) -> Self {
         assert!(finished <= compacted, "removed up to {finished:?}, compacted at {compacted:?}");
         let mut removal = Self { compacted, finished, loaded: compacted, ..Self::default() };
         if let Some(compacted) = compacted.filter(|compacted| finished < Some(*compacted)) {
@@ -78,11 +78,11 @@ impl Removal {
         removal
     }
 
-    pub fn compacted(&self) -> Option<i64> {
+    pub(crate) fn compacted(&self) -> Option<i64> {
         self.compacted
     }
 
-    pub fn finished(&self) -> Option<i64> {
+    pub(crate) fn finished(&self) -> Option<i64> {
         self.finished
     }
 
@@ -92,7 +92,7 @@ impl Removal {
     }
 
     /// Whether all records that were live at revision `at` are still stored.
-    pub fn keeps(&self, at: i64) -> bool {
+    pub(crate) fn keeps(&self, at: i64) -> bool {
         self.begun().is_none_or(|begun| begun <= at)
     }
 
@@ -109,7 +109,7 @@ impl Removal {
 
 impl KeySpace {
     /// Sets the compact revision (KV-24, KV-27).
-    pub fn compact(&mut self, revision: i64) -> Result<(), RequestError> {
+    pub(crate) fn compact(&mut self, revision: i64) -> Result<(), RequestError> {
         if revision <= self.window().compacted() {
             return Err(RequestError::Compacted);
         }
@@ -124,7 +124,7 @@ impl KeySpace {
 
     /// Runs one removal step over at most `budget` changes, and returns the removed records.
     /// Without a `spill`, it waits for claims instead of retaining their records.
-    pub fn remove_compacted(
+    pub(crate) fn remove_compacted(
         &mut self,
         budget: usize,
         spill: Option<&mut Spill>,
@@ -181,7 +181,7 @@ impl KeySpace {
     }
 
     /// Returns the records that survive compaction, oldest first.
-    pub fn kept(&self) -> impl Iterator<Item = (Revision, Record)> {
+    pub(crate) fn kept(&self) -> impl Iterator<Item = (Revision, Record)> {
         let committed = self.records.iter().take_while(|(at, _)| at.main <= self.revision);
         let kept = committed.filter(|(at, stored)| self.is_kept(*at, stored.key()));
         kept.map(|found| {

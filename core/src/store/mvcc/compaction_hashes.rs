@@ -12,7 +12,7 @@ const CAPACITY: usize = 10;
 
 /// The finished hashes, oldest first, and the one in progress.
 #[derive(Debug, Default)]
-pub struct CompactionHashes {
+pub(crate) struct CompactionHashes {
     finished: VecDeque<KvHash>,
     pending: Option<HashCursor>,
 }
@@ -34,7 +34,7 @@ impl KeySpace {
     }
 
     /// Continues the hash in progress, which loads no values. Returns whether it needs another step.
-    pub fn hash_compaction(&mut self, budget: usize) -> bool {
+    pub(crate) fn hash_compaction(&mut self, budget: usize) -> bool {
         assert!(budget > 0, "a step needs a budget");
         let Some(cursor) = self.hashes.pending.take() else { return false };
         match self.continue_hash(cursor, budget, None) {
@@ -51,7 +51,7 @@ impl KeySpace {
     }
 
     /// Returns the remembered hash at `revision`.
-    pub fn compaction_hash(&self, revision: i64) -> Option<KvHash> {
+    pub(crate) fn compaction_hash(&self, revision: i64) -> Option<KvHash> {
         let hash = self.hashes.finished.iter().find(|hash| hash.revision == revision)?;
         Some(KvHash { current: self.revision, ..*hash })
     }

@@ -25,7 +25,7 @@ use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnio
 
 /// The progress of a compare.
 #[derive(Debug, Default)]
-pub struct CompareCursor {
+pub(crate) struct CompareCursor {
     /// The next key to visit, or `None` at the start.
     next: Option<Vec<u8>>,
     /// Whether one of the visited keys exists.
@@ -35,7 +35,7 @@ pub struct CompareCursor {
 impl KeySpace {
     /// Continues a compare at revision `at`, charging the visited keys to `budget`. Returns whether
     /// it holds, or `None` if the budget ran out or values must be loaded.
-    pub fn compare(
+    pub(crate) fn compare(
         &self,
         compare: &Compare,
         at: i64,

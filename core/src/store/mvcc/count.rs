@@ -16,7 +16,7 @@ use super::KeySpace;
 use crate::api::KeyRange;
 
 /// The result of one counting step.
-pub struct Counted {
+pub(crate) struct Counted {
     /// The number of keys counted, all of which sort before `next`.
     pub keys: usize,
     /// The first uncounted key, if any.

@@ -22,7 +22,7 @@ const PRODUCTS: [[u32; 32]; 32] = {
 };
 
 /// Returns the CRC of two concatenated byte strings, given theirs and the length of the second.
-pub fn combine(mut first: u32, second: u32, mut len: u32) -> u32 {
+pub(crate) fn combine(mut first: u32, second: u32, mut len: u32) -> u32 {
     while len != 0 {
         // Unlike the steps of `multiply`, these terms are independent, so they are vectorized.
         let products = PRODUCTS[len.trailing_zeros() as usize].iter().enumerate();

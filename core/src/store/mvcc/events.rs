@@ -46,7 +46,7 @@ pub enum Detail {
 /// The changes chosen for one read, before their values are loaded. A read covers whole revisions,
 /// which can be of any size, so choosing takes steps of its own.
 #[derive(Debug)]
-pub struct Selection {
+pub(crate) struct Selection {
     from: i64,
     to: i64,
     budget: usize,
@@ -64,12 +64,12 @@ type Version = (Revision, Stored);
 impl Selection {
     /// Selects from `from..=to`, up to the first main revision boundary after `budget` changes.
     /// Large changes cost extra ([`BYTES_PER_CHANGE`]).
-    pub fn new(from: i64, to: i64, budget: usize) -> Self {
+    pub(crate) fn new(from: i64, to: i64, budget: usize) -> Self {
         Self { from, to, budget, last: None, next: None, changes: Vec::new(), archive: None }
     }
 
     /// Leaves the previous key-values beyond the first `bytes` in the store.
-    pub fn omit_previous(&mut self, bytes: usize) -> OmittedPrevious {
+    pub(crate) fn omit_previous(&mut self, bytes: usize) -> OmittedPrevious {
         let (mut omitted, mut total) = (OmittedPrevious::default(), 0);
         for ((change, _), previous) in &mut self.changes {
             total += previous.as_ref().map_or(0, |(_, stored)| stored.len());
@@ -81,7 +81,7 @@ impl Selection {
     }
 
     /// Returns the events, without needing the store. After a deferred load, select them again.
-    pub fn read(self, values: &mut Values) -> Poll<Events> {
+    pub(crate) fn read(self, values: &mut Values) -> Poll<Events> {
         let all = self.changes.iter().flat_map(|(new, previous)| iter::once(new).chain(previous));
         ready!(values.fetch(self.archive.as_ref(), None, all.map(|(at, stored)| (*at, stored))));
         let record = |(at, stored): Version| match stored {
@@ -100,7 +100,7 @@ impl Selection {
 impl KeySpace {
     /// Visits up to `max` changes, and selects those that the caller `needs`. Returns whether the
     /// selection is complete.
-    pub fn select(
+    pub(crate) fn select(
         &self,
         selection: &mut Selection,
         max: usize,

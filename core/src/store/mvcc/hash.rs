@@ -76,7 +76,7 @@ struct Hasher {
 impl KeySpace {
     /// Starts or resumes a hash up to `revision`, where 0 means the current one. Visits at most
     /// `budget` records and about `budget` KiB.
-    pub fn hash(
+    pub(crate) fn hash(
         &self,
         revision: i64,
         cursor: Option<HashCursor>,
@@ -92,7 +92,7 @@ impl KeySpace {
     }
 
     /// Hashes every stored record, compacted or not.
-    pub fn hash_stored(
+    pub(crate) fn hash_stored(
         &self,
         cursor: Option<HashCursor>,
         budget: usize,

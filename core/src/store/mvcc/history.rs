@@ -22,7 +22,7 @@ use super::Revision;
 
 /// One change of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Change {
+pub(crate) struct Change {
     // Embedding a `Revision` would add 8 bytes of padding per key.
     main: i64,
     sub: u32,
@@ -31,7 +31,7 @@ pub struct Change {
 
 /// The changes of one key, oldest first. Never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum History {
+pub(crate) enum History {
     /// The common case, without an allocation.
     One(Change),
     /// A deque, because compaction pops from the front. Boxed to keep the enum small.
@@ -43,19 +43,19 @@ pub enum History {
 const _: () = assert!(size_of::<History>() == 16, "every key pays for it");
 
 impl Change {
-    pub fn put(at: Revision) -> Self {
+    pub(crate) fn put(at: Revision) -> Self {
         Self { main: at.main, sub: at.sub, tombstone: false }
     }
 
-    pub fn delete(at: Revision) -> Self {
+    pub(crate) fn delete(at: Revision) -> Self {
         Self { main: at.main, sub: at.sub, tombstone: true }
     }
 
-    pub fn is_delete(&self) -> bool {
+    pub(crate) fn is_delete(&self) -> bool {
         self.tombstone
     }
 
-    pub fn at(&self) -> Revision {
+    pub(crate) fn at(&self) -> Revision {
         Revision { main: self.main, sub: self.sub }
     }
 
@@ -66,7 +66,7 @@ impl Change {
 }
 
 impl History {
-    pub fn push(&mut self, change: Change) {
+    pub(crate) fn push(&mut self, change: Change) {
         let last = self.last();
         assert!(
             change.at() > last.at(),
@@ -85,49 +85,49 @@ impl History {
         }
     }
 
-    pub fn last(&self) -> Change {
+    pub(crate) fn last(&self) -> Change {
         self.get(self.len() - 1)
     }
 
     /// Returns the revision of the current version, if the key is live.
-    pub fn live(&self) -> Option<Revision> {
+    pub(crate) fn live(&self) -> Option<Revision> {
         self.last().exists()
     }
 
     /// Returns the revision of the version visible at `main`, if the key was live then.
-    pub fn at(&self, main: i64) -> Option<Revision> {
+    pub(crate) fn at(&self, main: i64) -> Option<Revision> {
         let later = self.count_while(|change| change.main <= main);
         self.get(later.checked_sub(1)?).exists()
     }
 
     /// Returns the revision of the version that the change at `at` replaced, if the key was live.
-    pub fn replaced_by(&self, at: Revision) -> Option<Revision> {
+    pub(crate) fn replaced_by(&self, at: Revision) -> Option<Revision> {
         let earlier = self.count_while(|change| change.at() < at);
         self.get(earlier.checked_sub(1)?).exists()
     }
 
     /// Returns the first change after revision `main`.
-    pub fn first_after(&self, main: i64) -> Option<Revision> {
+    pub(crate) fn first_after(&self, main: i64) -> Option<Revision> {
         let earlier = self.count_while(|change| change.main <= main);
         (earlier < self.len()).then(|| self.get(earlier).at())
     }
 
     /// Returns the changes before `at.main`, oldest first. `itself` extends that through `at`.
-    pub fn until(&self, at: Revision, itself: bool) -> impl Iterator<Item = Revision> {
+    pub(crate) fn until(&self, at: Revision, itself: bool) -> impl Iterator<Item = Revision> {
         let before =
             self.count_while(|change| change.main < at.main || (itself && change.at() <= at));
         (0..before).map(|position| self.get(position).at())
     }
 
     /// Returns the changes at or after `from`, oldest first.
-    pub fn since(&self, from: Revision) -> impl Iterator<Item = Revision> {
+    pub(crate) fn since(&self, from: Revision) -> impl Iterator<Item = Revision> {
         let earlier = self.count_while(|change| change.at() < from);
         (earlier..self.len()).map(|position| self.get(position).at())
     }
 
     /// Drops the first `oldest` changes. Returns false if none remain, in which case the caller
     /// must remove the history.
-    pub fn forget(&mut self, oldest: usize) -> bool {
+    pub(crate) fn forget(&mut self, oldest: usize) -> bool {
         let left = self.len() - oldest;
         match self {
             Self::One(_) => {}

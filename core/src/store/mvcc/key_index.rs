@@ -36,7 +36,7 @@ use crate::api::KeyRange;
 
 /// All keys in order.
 #[derive(Clone, Debug)]
-pub struct KeyIndex {
+pub(crate) struct KeyIndex {
     root: Node,
 }
 
@@ -55,7 +55,7 @@ enum Content {
 
 /// The histories of a range, in key order.
 #[derive(Clone, Debug)]
-pub struct Walk<'a> {
+pub(crate) struct Walk<'a> {
     range: KeyRange<'a>,
     /// Nodes that have changed after this revision are visited.
     at: i64,
@@ -67,16 +67,16 @@ pub struct Walk<'a> {
 }
 
 impl KeyIndex {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { root: Node::new(Content::Leaf(Page::new())) }
     }
 
     /// Returns the number of live keys.
-    pub fn live(&self) -> usize {
+    pub(crate) fn live(&self) -> usize {
         self.root.live
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<&History> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&History> {
         let mut node = &self.root;
         loop {
             match &node.content {
@@ -90,7 +90,7 @@ impl KeyIndex {
 
     /// Appends a change to a key's history, creating it if necessary. Returns the revision of the
     /// previous version, if the key was live.
-    pub fn change(&mut self, key: &[u8], change: Change) -> Option<Revision> {
+    pub(crate) fn change(&mut self, key: &[u8], change: Change) -> Option<Revision> {
         let before = self.root.change(key, change);
         if self.root.is_full() {
             let (separator, upper) = self.root.split();
@@ -104,17 +104,17 @@ impl KeyIndex {
     }
 
     /// Returns the number of live keys in `range`.
-    pub fn count(&self, range: KeyRange<'_>) -> usize {
+    pub(crate) fn count(&self, range: KeyRange<'_>) -> usize {
         if range.is_empty() { 0 } else { self.root.count(range) }
     }
 
     /// Iterates in key order over a superset of the histories in `range` that changed after `at`.
-    pub fn changed_after<'a>(&'a self, range: KeyRange<'a>, at: i64) -> Walk<'a> {
+    pub(crate) fn changed_after<'a>(&'a self, range: KeyRange<'a>, at: i64) -> Walk<'a> {
         Walk { visits_unchanged: false, ..self.walk(range, at) }
     }
 
     /// Iterates in key order over a superset of the histories in `range` that were live at `at`.
-    pub fn walk<'a>(&'a self, range: KeyRange<'a>, at: i64) -> Walk<'a> {
+    pub(crate) fn walk<'a>(&'a self, range: KeyRange<'a>, at: i64) -> Walk<'a> {
         let (mut histories, mut path): (&[History], _) = (&[], Vec::new());
         match range {
             KeyRange::One(key) => histories = self.get(key).map_or(&[], slice::from_ref),
@@ -127,7 +127,7 @@ impl KeyIndex {
 
 impl<'a> Walk<'a> {
     /// Returns the visible versions among the next few keys, without advancing.
-    pub fn ahead(&self) -> impl Iterator<Item = Revision> + use<'a> {
+    pub(crate) fn ahead(&self) -> impl Iterator<Item = Revision> + use<'a> {
         let at = self.at;
         self.clone().take(MAX_LOAD_COST).filter_map(move |history| history.at(at))
     }

@@ -84,7 +84,6 @@ impl LazyMessage {
     }
 
     /// Like [`Self::memory`], without the pieces.
-    #[doc(hidden)]
     #[must_use]
     pub fn held_memory(&self) -> usize {
         let memory = |part: &Part| match part {
@@ -164,7 +163,6 @@ impl LazyMessage {
 
     /// Like [`Self::next_piece`], but splits a longer key-value. If that was loaded, it stays in
     /// `values` until its last piece. Without it, the next call requests it again.
-    #[doc(hidden)]
     pub fn next_slice<S: Deref<Target = Store>>(
         &mut self,
         lock: impl FnOnce() -> S,

@@ -68,24 +68,29 @@ use core::fmt;
 
 pub(super) use self::archive::Loading;
 pub use self::archive::{Archive, Recent};
-pub use self::claims::Scope;
-pub use self::compact::{Left, MAX_SPILL_BYTES, Removal, Removed};
-pub use self::compare::CompareCursor;
-pub use self::events::{Detail, Events, Selection};
+pub(crate) use self::claims::Scope;
+pub use self::compact::Left;
+pub(crate) use self::compact::{MAX_SPILL_BYTES, Removal, Removed};
+pub(crate) use self::compare::CompareCursor;
+pub(crate) use self::events::Selection;
+pub use self::events::{Detail, Events};
 pub use self::hash::{HashCursor, HashStep, KvHash};
 pub use self::lazy_message::{LazyMessage, ValuesRemoved};
-pub use self::pairs::{PIECE_BYTES, Pairs, Reference, sending_memory};
+pub use self::pairs::PIECE_BYTES;
+pub(crate) use self::pairs::{Pairs, Reference, sending_memory};
 pub use self::pins::{Freeze, Pin};
 pub use self::range::{Cursor, Step};
 pub use self::range_result::{Found, InParts};
 pub use self::range_stream::{StreamCursor, StreamStep};
 pub use self::read_txn::{TxnCursor, TxnStep};
-pub use self::record::{Kind, Record, View};
+pub(crate) use self::record::View;
+pub use self::record::{Kind, Record};
 pub use self::retained::{Spill, SpillFile};
-pub use self::stored::Stored;
+pub(crate) use self::stored::Stored;
 pub use self::txn_result::FoundTxn;
-pub use self::values::{Hold, MAX_LOAD_COST, Values, blocking};
-pub use self::window::Window;
+pub(crate) use self::values::{Hold, MAX_LOAD_COST};
+pub use self::values::{Values, blocking};
+pub(crate) use self::window::Window;
 
 use self::archive::Archiving;
 use self::cache::Cache;
@@ -107,7 +112,7 @@ pub struct Revision {
 
 /// The arguments of [`KeySpace::put`].
 #[derive(Clone, Copy, Debug)]
-pub struct Put<'a> {
+pub(crate) struct Put<'a> {
     pub key: &'a [u8],
     /// The new value. `None` keeps the current value.
     pub value: Option<&'a [u8]>,
@@ -136,11 +141,11 @@ impl Written {
 }
 
 /// Reading this many bytes costs one extra unit of a step's budget.
-pub const BYTES_PER_CHANGE: usize = 1024;
+pub(crate) const BYTES_PER_CHANGE: usize = 1024;
 
 /// All keys with their history.
 #[derive(Clone, Debug)]
-pub struct KeySpace {
+pub(crate) struct KeySpace {
     revision: i64,
     /// The number of changes in the current transaction.
     written: u32,
@@ -160,12 +165,12 @@ pub struct KeySpace {
 
 impl KeySpace {
     /// Creates an empty keyspace at revision 1 (KV-1).
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::at(1, Removal::default())
     }
 
     /// Creates a keyspace at `revision`, ready for [`Self::restore`].
-    pub fn at(revision: i64, removal: Removal) -> Self {
+    pub(crate) fn at(revision: i64, removal: Removal) -> Self {
         Self {
             revision,
             written: 0,
@@ -183,7 +188,7 @@ impl KeySpace {
 
     /// Adds a record from the backend. The caller validates records and passes them in order.
     /// `view` is the decoded `bytes`, and `hash` that of the row.
-    pub fn restore(&mut self, at: Revision, view: &View<'_>, bytes: &[u8], hash: u64) {
+    pub(crate) fn restore(&mut self, at: Revision, view: &View<'_>, bytes: &[u8], hash: u64) {
         let change = if view.is_tombstone() { Change::delete(at) } else { Change::put(at) };
         let before = self.index.change(view.key, change);
         let is_full = |cache: &Cache| !cache.has_space(&self.records, bytes.len());
@@ -199,47 +204,47 @@ impl KeySpace {
     }
 
     /// Returns the revision that readers see.
-    pub fn revision(&self) -> i64 {
+    pub(crate) fn revision(&self) -> i64 {
         self.revision
     }
 
     /// Returns the revision that the transaction in progress sees, and that the index reflects.
-    pub fn head(&self) -> i64 {
+    pub(crate) fn head(&self) -> i64 {
         self.revision + i64::from(self.written > 0)
     }
 
     /// The compact revision; 0 if nothing was ever compacted.
-    pub fn compacted(&self) -> i64 {
+    pub(crate) fn compacted(&self) -> i64 {
         self.removal.compacted().unwrap_or(0)
     }
 
     /// Returns the readable revisions. They depend on the replicated compact revision, never on the
     /// local progress of removal (TX-14).
-    pub fn window(&self) -> Window {
+    pub(crate) fn window(&self) -> Window {
         Window { oldest: self.removal.compacted(), newest: self.revision }
     }
 
-    pub fn removal(&self) -> &Removal {
+    pub(crate) fn removal(&self) -> &Removal {
         &self.removal
     }
 
     /// Protects the currently readable history from removal until the pin is dropped.
-    pub fn pin(&self) -> Pin {
+    pub(crate) fn pin(&self) -> Pin {
         self.removal.pins.pin()
     }
 
     /// Returns the number of multi-step reads and snapshots in progress.
-    pub fn readers(&self) -> usize {
+    pub(crate) fn readers(&self) -> usize {
         self.removal.pins.readers()
     }
 
     /// Makes all changes since the last call visible, under one main revision.
-    pub fn commit(&mut self) {
+    pub(crate) fn commit(&mut self) {
         (self.revision, self.written) = (self.head(), 0);
     }
 
     /// Advances the revision without a change. Compact past the gap before saving the keyspace.
-    pub fn skip_revisions(&mut self, count: i64) {
+    pub(crate) fn skip_revisions(&mut self, count: i64) {
         self.revision += count;
     }
 
@@ -252,48 +257,48 @@ impl KeySpace {
     }
 
     /// Returns the number of live keys that readers see.
-    pub fn keys(&self) -> usize {
+    pub(crate) fn keys(&self) -> usize {
         if self.written > 0 { self.committed_keys } else { self.index.live() }
     }
 
     /// Suspends all removal until the freeze is dropped.
-    pub fn freeze(&self) -> Freeze {
+    pub(crate) fn freeze(&self) -> Freeze {
         self.removal.pins.freeze()
     }
 
     /// Whether `freeze` belongs to this keyspace rather than to one that it replaced.
-    pub fn is_kept_by(&self, freeze: &Freeze) -> bool {
+    pub(crate) fn is_kept_by(&self, freeze: &Freeze) -> bool {
         self.removal.pins.owns(freeze)
     }
 
     /// Claims every committed record that is still stored, for a copy of the keyspace.
-    pub fn claim_all(&self) -> Pin {
+    pub(crate) fn claim_all(&self) -> Pin {
         self.removal.pins.claim(Scope::stored(Revision::OLDEST, self.revision))
     }
 
     /// Whether `pin` is a claim on this keyspace rather than on one that it replaced.
-    pub fn is_claimed_by(&self, pin: &Pin) -> bool {
+    pub(crate) fn is_claimed_by(&self, pin: &Pin) -> bool {
         self.removal.pins.claim_of(pin).is_some()
     }
 
     /// The records from a revision on, oldest first.
-    pub fn records_from(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> {
+    pub(crate) fn records_from(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> {
         self.records.since(from)
     }
 
     /// Returns the latest version of a live key, even if it is not committed.
-    pub fn get(&self, key: &[u8]) -> Option<(Revision, &Stored)> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<(Revision, &Stored)> {
         self.index.get(key).and_then(History::live).map(|at| (at, self.records.get(at)))
     }
 
     /// Returns the metadata of a key's latest record, which may be a tombstone.
-    pub fn last(&self, key: &[u8]) -> Option<(Revision, &Record)> {
+    pub(crate) fn last(&self, key: &[u8]) -> Option<(Revision, &Record)> {
         let at = self.index.get(key)?.last().at();
         Some((at, self.records.get(at).latest()))
     }
 
     /// Returns the latest records of the live keys in `range`, and of some deleted ones.
-    pub fn latest_in<'a>(
+    pub(crate) fn latest_in<'a>(
         &'a self,
         range: KeyRange<'a>,
     ) -> impl Iterator<Item = (Revision, &'a Stored)> {
@@ -302,18 +307,18 @@ impl KeySpace {
     }
 
     /// Returns the number of live keys in `range`, including uncommitted changes.
-    pub fn count(&self, range: KeyRange<'_>) -> usize {
+    pub(crate) fn count(&self, range: KeyRange<'_>) -> usize {
         self.index.count(range)
     }
 
     /// Returns the sub revision at which the transaction in progress first changed `key`.
-    pub fn first_change(&self, key: &[u8]) -> Option<u32> {
+    pub(crate) fn first_change(&self, key: &[u8]) -> Option<u32> {
         Some(self.index.get(key)?.first_after(self.revision)?.sub)
     }
 
     /// Writes a new version of a key. Also returns a reference to the version that it replaces,
     /// whose value `previous` lacks if that is neither cached nor in `values`.
-    pub fn put(&mut self, put: Put<'_>, values: &Values) -> (Written, Option<Reference>) {
+    pub(crate) fn put(&mut self, put: Put<'_>, values: &Values) -> (Written, Option<Reference>) {
         let at = self.next();
         let before = self.index.change(put.key, Change::put(at));
         let (previous, replaced) = before.map(|before| self.replaced(before, values)).unzip();
@@ -327,7 +332,11 @@ impl KeySpace {
     }
 
     /// Deletes the key whose latest version is at `live`. Returns the same as [`Self::put`].
-    pub fn delete(&mut self, live: Revision, values: &Values) -> (Written, Option<Reference>) {
+    pub(crate) fn delete(
+        &mut self,
+        live: Revision,
+        values: &Values,
+    ) -> (Written, Option<Reference>) {
         let at = self.next();
         let (previous, replaced) = self.replaced(live, values);
         let before = self.index.change(previous.key(), Change::delete(at));

@@ -30,7 +30,7 @@ const MIN_KEYS: usize = 8;
 
 /// Sorted keys, each with an item.
 #[derive(Clone, Debug)]
-pub struct Page<T> {
+pub(crate) struct Page<T> {
     shared: usize,
     key_bytes: Vec<u8>,
     ends: Vec<u32>,
@@ -40,27 +40,27 @@ pub struct Page<T> {
 }
 
 impl<T> Page<T> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { shared: 0, key_bytes: Vec::new(), ends: Vec::new(), items: Vec::new(), newest: 0 }
     }
 
     /// The items, in key order.
-    pub fn items(&self) -> &[T] {
+    pub(crate) fn items(&self) -> &[T] {
         &self.items
     }
 
-    pub fn item_mut(&mut self, position: usize) -> &mut T {
+    pub(crate) fn item_mut(&mut self, position: usize) -> &mut T {
         &mut self.items[position]
     }
 
     /// Whether the page should be split.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         let keys = self.items.len();
         keys > MAX_KEYS || (keys > MIN_KEYS && self.key_bytes.len() > MAX_KEY_BYTES)
     }
 
     /// Returns the position of `key`, or its insertion point as the error.
-    pub fn find(&self, key: &[u8]) -> Result<usize, usize> {
+    pub(crate) fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let shared = &self.key_bytes[..self.shared];
         let (head, suffix) = key.split_at(key.len().min(self.shared));
         match compare(head, shared) {
@@ -71,19 +71,19 @@ impl<T> Page<T> {
     }
 
     /// Whether the page should be merged with a neighbor.
-    pub fn is_small(&self) -> bool {
+    pub(crate) fn is_small(&self) -> bool {
         self.items.len() <= MAX_KEYS / 4 && self.key_bytes.len() <= MAX_KEY_BYTES / 4
     }
 
     /// Whether merging with `upper` would stay within the page limits.
-    pub fn fits_with(&self, upper: &Self) -> bool {
+    pub(crate) fn fits_with(&self, upper: &Self) -> bool {
         let keys = self.items.len() + upper.items.len();
         keys <= MIN_KEYS
             || (keys <= MAX_KEYS && self.unshared_len() + upper.unshared_len() <= MAX_KEY_BYTES)
     }
 
     /// Inserts a new key at the position returned by [`Self::find`].
-    pub fn insert(&mut self, position: usize, key: &[u8], item: T) {
+    pub(crate) fn insert(&mut self, position: usize, key: &[u8], item: T) {
         self.shorten_prefix(key);
         let suffix = &key[self.shared..];
         let start = self.start(position);
@@ -100,7 +100,7 @@ impl<T> Page<T> {
         self.check_neighbors(position);
     }
 
-    pub fn remove(&mut self, position: usize) -> T {
+    pub(crate) fn remove(&mut self, position: usize) -> T {
         let (start, end) = (self.start(position), self.ends[position] as usize);
         self.key_bytes.drain(start..end);
         self.ends.remove(position);
@@ -119,7 +119,7 @@ impl<T> Page<T> {
     }
 
     /// Appends the keys of the next page.
-    pub fn append(&mut self, upper: Self) {
+    pub(crate) fn append(&mut self, upper: Self) {
         let keys: Vec<Vec<u8>> =
             (0..upper.ends.len()).map(|position| upper.key(position)).collect();
         for (key, item) in keys.into_iter().zip(upper.items) {
@@ -129,7 +129,7 @@ impl<T> Page<T> {
     }
 
     /// Splits off the upper part. Returns it with its first key.
-    pub fn split(&mut self) -> (Vec<u8>, Self) {
+    pub(crate) fn split(&mut self) -> (Vec<u8>, Self) {
         let len = self.items.len();
         assert!(len > 1, "a page of {len} keys cannot be split");
         // With sequential insertions, splitting in the middle would leave every page half empty.
@@ -143,7 +143,7 @@ impl<T> Page<T> {
         (first, upper)
     }
 
-    pub fn last_key(&self) -> Option<Vec<u8>> {
+    pub(crate) fn last_key(&self) -> Option<Vec<u8>> {
         self.ends.len().checked_sub(1).map(|position| self.key(position))
     }
 
@@ -227,7 +227,7 @@ fn compare(a: &[u8], b: &[u8]) -> Ordering {
 }
 
 /// The length of the common prefix of two strings.
-pub fn shared_len(a: &[u8], b: &[u8]) -> usize {
+pub(crate) fn shared_len(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 

@@ -20,7 +20,7 @@ pub const PIECE_BYTES: usize = 256 << 10;
 
 /// The revision and the length of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Reference {
+pub(crate) struct Reference {
     main: i64,
     sub: u32,
     len: u32,
@@ -28,7 +28,7 @@ pub struct Reference {
 
 /// Records in response order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Pairs {
+pub(crate) struct Pairs {
     records: VecDeque<Record>,
     deferred: Option<Box<Deferred>>,
     /// The encoded size of all of them in the response.
@@ -45,80 +45,80 @@ struct Deferred {
 }
 
 impl Reference {
-    pub fn new(at: Revision, len: usize) -> Self {
+    pub(crate) fn new(at: Revision, len: usize) -> Self {
         let len = u32::try_from(len).expect("a record is smaller than 4 GiB");
         Self { main: at.main, sub: at.sub, len }
     }
 
-    pub fn at(self) -> Revision {
+    pub(crate) fn at(self) -> Revision {
         Revision { main: self.main, sub: self.sub }
     }
 
     /// Whether `record` is the whole record, rather than its metadata.
-    pub fn is_whole(self, record: &Record) -> bool {
+    pub(crate) fn is_whole(self, record: &Record) -> bool {
         record.as_ref().len() == self.len as usize
     }
 
     /// Returns the encoded size of the record as a field of a message.
-    pub fn field_len(self) -> usize {
+    pub(crate) fn field_len(self) -> usize {
         field_len(self.len as usize)
     }
 }
 
 impl Pairs {
-    pub fn with_capacity(pairs: usize) -> Self {
+    pub(crate) fn with_capacity(pairs: usize) -> Self {
         Self { records: VecDeque::with_capacity(pairs), ..Self::default() }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.records.len() + self.deferred.as_ref().map_or(0, |rest| rest.references.len())
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.copied + self.len() * size_of::<Reference>()
     }
 
-    pub fn has_deferred(&self) -> bool {
+    pub(crate) fn has_deferred(&self) -> bool {
         self.deferred.is_some()
     }
 
-    pub fn records(&self) -> &VecDeque<Record> {
+    pub(crate) fn records(&self) -> &VecDeque<Record> {
         &self.records
     }
 
-    pub fn references(&self) -> impl Iterator<Item = Reference> {
+    pub(crate) fn references(&self) -> impl Iterator<Item = Reference> {
         self.deferred.iter().flat_map(|rest| &rest.references).copied()
     }
 
-    pub fn last(&self) -> Option<&Record> {
+    pub(crate) fn last(&self) -> Option<&Record> {
         self.records.back()
     }
 
-    pub fn push_back(&mut self, record: Record) {
+    pub(crate) fn push_back(&mut self, record: Record) {
         self.bytes += field_len(record.as_ref().len());
         self.records.push_back(record);
     }
 
-    pub fn push_front(&mut self, record: Record) {
+    pub(crate) fn push_front(&mut self, record: Record) {
         self.bytes += field_len(record.as_ref().len());
         self.records.push_front(record);
     }
 
-    pub fn pop_front(&mut self) -> Option<Record> {
+    pub(crate) fn pop_front(&mut self) -> Option<Record> {
         self.records.pop_front().inspect(|record| self.bytes -= field_len(record.as_ref().len()))
     }
 
     /// Appends a record without reading it.
-    pub fn defer(&mut self, reference: Reference) {
+    pub(crate) fn defer(&mut self, reference: Reference) {
         self.deferred_with(reference).push_back(reference);
     }
 
     /// Like [`Self::defer`], for a result that is built from its end and holds no record.
-    pub fn defer_front(&mut self, reference: Reference) {
+    pub(crate) fn defer_front(&mut self, reference: Reference) {
         self.deferred_with(reference).push_front(reference);
     }
 
@@ -133,7 +133,7 @@ impl Pairs {
     }
 
     /// Removes the first key-value, whether it is held or deferred.
-    pub fn skip(&mut self) {
+    pub(crate) fn skip(&mut self) {
         if self.pop_front().is_none()
             && let Some(deferred) = &mut self.deferred
         {
@@ -143,19 +143,19 @@ impl Pairs {
     }
 
     /// Protects the deferred records from compaction, if there are any.
-    pub fn protect(&mut self, pin: impl FnOnce() -> Pin) {
+    pub(crate) fn protect(&mut self, pin: impl FnOnce() -> Pin) {
         if let Some(deferred) = &mut self.deferred {
             deferred.pin = Some(pin());
         }
     }
 
-    pub fn take_pin(&mut self) -> Option<Pin> {
+    pub(crate) fn take_pin(&mut self) -> Option<Pin> {
         self.deferred.as_mut()?.pin.take()
     }
 
     /// Replaces references with their records, until their `cost` would exceed `budget`. Returns
     /// that cost, which is zero if `values` must load them first.
-    pub fn fill(
+    pub(crate) fn fill(
         &mut self,
         space: &KeySpace,
         (budget, cost): (usize, fn(&Stored) -> usize),
@@ -186,12 +186,12 @@ impl Pairs {
 impl KeySpace {
     /// Looks up a reference. Fails if its pin was released or belongs to a replaced store, and
     /// compaction has removed the record.
-    pub fn referenced(&self, reference: Reference) -> Result<&Stored, RequestError> {
+    pub(crate) fn referenced(&self, reference: Reference) -> Result<&Stored, RequestError> {
         self.find_stored(reference.at()).ok_or(RequestError::Compacted)
     }
 
     /// Makes the records of a response available in `values`, and counts the cache hits.
-    pub fn fetch_for_client(
+    pub(crate) fn fetch_for_client(
         &self,
         records: &[(Revision, &Stored)],
         values: &mut Values,
@@ -207,7 +207,7 @@ impl KeySpace {
 }
 
 /// Appends a record as the field `tag` of a message.
-pub fn encode_field(tag: u8, record: &Record, out: &mut impl BufMut) {
+pub(crate) fn encode_field(tag: u8, record: &Record, out: &mut impl BufMut) {
     out.put_u8(tag);
     encode_varint(record.as_ref().len() as u64, out);
     out.put_slice(record.as_ref());
@@ -216,7 +216,7 @@ pub fn encode_field(tag: u8, record: &Record, out: &mut impl BufMut) {
 /// Estimates the memory that sending `total` bytes must reserve: all of a small response that
 /// `is_loaded`, and otherwise the smallest pieces.
 #[must_use]
-pub fn sending_memory(total: usize, is_loaded: bool) -> usize {
+pub(crate) fn sending_memory(total: usize, is_loaded: bool) -> usize {
     if is_loaded && total <= PIECE_BYTES {
         return total;
     }

@@ -56,7 +56,7 @@ pub struct Freeze {
 
 /// The tickets that readers may still hold.
 #[derive(Debug, Default)]
-pub struct Pins {
+pub(crate) struct Pins {
     frozen: Arc<()>,
     current: Arc<Ticket>,
     /// Sealed tickets with their compact revisions, oldest first.
@@ -107,40 +107,40 @@ impl Clone for Pins {
 }
 
 impl Pins {
-    pub fn pin(&self) -> Pin {
+    pub(crate) fn pin(&self) -> Pin {
         Pin(Guard::Ticket(Arc::clone(&self.current)))
     }
 
     /// Claims `scope`, even from the removal for earlier compactions.
-    pub fn claim(&self, scope: Scope) -> Pin {
+    pub(crate) fn claim(&self, scope: Scope) -> Pin {
         Pin(Guard::Claim(self.current.claims.add(None, scope)))
     }
 
     /// Returns the ID of the claim that `pin` has on this keyspace, if any.
-    pub fn claim_of(&self, pin: &Pin) -> Option<u64> {
+    pub(crate) fn claim_of(&self, pin: &Pin) -> Option<u64> {
         let Guard::Claim(claim) = &pin.0 else { return None };
         claim.is_in(&self.current.claims).then_some(claim.id)
     }
 
     /// How many readers hold a ticket, a claim or a freeze.
-    pub fn readers(&self) -> usize {
+    pub(crate) fn readers(&self) -> usize {
         let tickets = self.sealed.iter().map(|(_, ticket)| ticket).chain([&self.current]);
         let tickets: usize = tickets.map(|ticket| Arc::strong_count(ticket) - 1).sum();
         tickets + self.current.claims.holders() + Arc::strong_count(&self.frozen) - 1
     }
 
     /// Stops all removal until the freeze is dropped.
-    pub fn freeze(&self) -> Freeze {
+    pub(crate) fn freeze(&self) -> Freeze {
         Freeze { ticket: Arc::clone(&self.frozen) }
     }
 
     /// Whether `freeze` belongs to this keyspace.
-    pub fn owns(&self, freeze: &Freeze) -> bool {
+    pub(crate) fn owns(&self, freeze: &Freeze) -> bool {
         Arc::ptr_eq(&self.frozen, &freeze.ticket)
     }
 
     /// Seals the current ticket for a compaction at `revision`.
-    pub fn seal(&mut self, revision: i64) {
+    pub(crate) fn seal(&mut self, revision: i64) {
         let next = Ticket { compacted: Some(revision), claims: Arc::clone(&self.current.claims) };
         let ticket = core::mem::replace(&mut self.current, Arc::new(next));
         self.sealed.push_back((revision, ticket));
@@ -148,7 +148,7 @@ impl Pins {
 
     /// Returns the compact revision up to which removal may proceed, if any, and the claims. Those
     /// limit it too, unless it `retains` their records.
-    pub fn limit(&self, retains: bool) -> (Option<i64>, Vec<Arc<Claim>>) {
+    pub(crate) fn limit(&self, retains: bool) -> (Option<i64>, Vec<Arc<Claim>>) {
         let held = self.sealed.iter().find(|(_, ticket)| Arc::strong_count(ticket) > 1);
         let mut limit = held.map_or(self.current.compacted, |(_, ticket)| ticket.compacted);
         fence(Ordering::Acquire); // Pairs with the drop of a ticket.
@@ -160,7 +160,7 @@ impl Pins {
     }
 
     /// Drops the tickets that were sealed up to `target`, whose removal begins.
-    pub fn release(&mut self, target: i64) {
+    pub(crate) fn release(&mut self, target: i64) {
         self.sealed.retain(|(revision, _)| *revision > target);
     }
 }

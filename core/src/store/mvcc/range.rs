@@ -108,7 +108,7 @@ impl<T> Step<T> {
 
 impl KeySpace {
     /// Starts or resumes a range read, visiting at most `budget` keys.
-    pub fn find(
+    pub(crate) fn find(
         &self,
         request: &RangeRequest,
         cursor: Option<Cursor>,
@@ -124,7 +124,7 @@ impl KeySpace {
     }
 
     /// Like [`Self::find`], but reads within `window` and charges the visited keys to `budget`.
-    pub fn find_in(
+    pub(crate) fn find_in(
         &self,
         request: &RangeRequest,
         window: Window,

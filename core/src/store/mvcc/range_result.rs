@@ -102,7 +102,6 @@ impl Found {
     }
 
     /// The inverse of [`Self::response`], for simulated clients.
-    #[doc(hidden)]
     #[must_use]
     pub fn from_response(response: &RangeResponse) -> Self {
         let mut pairs = Pairs::with_capacity(response.kvs.len());

@@ -54,7 +54,7 @@ pub struct StreamCursor {
 
 impl KeySpace {
     /// Reads the first page, or the one at `cursor`. Visits at most `budget` keys.
-    pub fn stream(
+    pub(crate) fn stream(
         &self,
         request: &RangeRequest,
         cursor: Option<StreamCursor>,

@@ -62,7 +62,7 @@ impl TxnCursor {
 
 impl KeySpace {
     /// Starts or resumes a read-only transaction, visiting at most `budget` keys.
-    pub fn read_txn(
+    pub(crate) fn read_txn(
         &self,
         txn: &TxnRequest,
         cursor: Option<TxnCursor>,

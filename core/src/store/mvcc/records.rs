@@ -31,7 +31,7 @@ const PAGE: usize = 256;
 
 /// The records, oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct Records {
+pub(crate) struct Records {
     pages: Vec<Page>,
     /// The shortest value that the cache manages, if there is a cache.
     min_value: Option<usize>,
@@ -59,7 +59,7 @@ const _: () = assert!(size_of::<Slot>() == 24, "every record pays for it");
 
 impl Records {
     /// Appends the newest record.
-    pub fn push(&mut self, at: Revision, stored: Stored) {
+    pub(crate) fn push(&mut self, at: Revision, stored: Stored) {
         self.cached_bytes += self.cached_len(&stored);
         if let Some(page) = self.pages.last_mut() {
             let newest = page.slots.last().expect("no page is empty").at(page.first);
@@ -75,21 +75,21 @@ impl Records {
     }
 
     /// Looks up a revision, which must come from a key's history.
-    pub fn get(&self, at: Revision) -> &Stored {
+    pub(crate) fn get(&self, at: Revision) -> &Stored {
         self.find(at).unwrap_or_else(|| panic!("there is no record {at}"))
     }
 
     /// Looks up a revision that compaction may have removed.
-    pub fn find(&self, at: Revision) -> Option<&Stored> {
+    pub(crate) fn find(&self, at: Revision) -> Option<&Stored> {
         self.pages[self.page(at)?].get(at)
     }
 
-    pub fn cached_bytes(&self) -> u64 {
+    pub(crate) fn cached_bytes(&self) -> u64 {
         self.cached_bytes
     }
 
     /// Starts counting the records whose values have at least `min_value` bytes.
-    pub fn count_values_from(&mut self, min_value: usize) {
+    pub(crate) fn count_values_from(&mut self, min_value: usize) {
         if self.min_value.replace(min_value) != Some(min_value) {
             self.cached_bytes = self.iter().map(|(_, stored)| self.cached_len(stored)).sum();
         }
@@ -97,13 +97,13 @@ impl Records {
 
     /// Whether the cache manages a record of `len` bytes. The few bytes of metadata count as part
     /// of the value, which saves decoding them. A tombstone has none.
-    pub fn is_evictable(&self, key: &[u8], len: usize) -> bool {
+    pub(crate) fn is_evictable(&self, key: &[u8], len: usize) -> bool {
         self.min_value.is_some_and(|min| len > field_len(key.len()) + min)
     }
 
     /// Replaces a superseded record with a stub. `before` is the previous version, whose key the
     /// stub can share.
-    pub fn archive(&mut self, at: Revision, before: Option<Revision>) {
+    pub(crate) fn archive(&mut self, at: Revision, before: Option<Revision>) {
         let stored = self.get(at);
         let head = match before.map(|before| self.get(before)) {
             Some(Stored::Archived(archived)) => archived.head.clone(),
@@ -124,7 +124,7 @@ impl Records {
     }
 
     /// Drops the value of a record, if the cache holds it. Returns the size that the record had.
-    pub fn evict(&mut self, at: Revision) -> usize {
+    pub(crate) fn evict(&mut self, at: Revision) -> usize {
         let cached = self.find(at).filter(|stored| self.cached_len(stored) > 0);
         let Some(Stored::Held(record)) = cached else { return 0 };
         let (len, hash) = (record.as_ref().len(), hash_put_row(at, record.as_ref()));
@@ -133,7 +133,7 @@ impl Records {
     }
 
     /// Reverses [`Self::evict`]. Returns whether there was such a stub.
-    pub fn admit(&mut self, at: Revision, record: &Record) -> bool {
+    pub(crate) fn admit(&mut self, at: Revision, record: &Record) -> bool {
         let was_evicted =
             matches!(self.find(at), Some(Stored::Archived(stub)) if stub.has_metadata());
         if was_evicted {
@@ -157,7 +157,7 @@ impl Records {
     }
 
     /// Removes a record. Merges at most two pages, so the work is bounded.
-    pub fn remove(&mut self, at: Revision) -> Stored {
+    pub(crate) fn remove(&mut self, at: Revision) -> Stored {
         let page = self.page(at).expect("every record has a page");
         let stored = self.pages[page].remove(at).unwrap_or_else(|| panic!("no record {at}"));
         self.cached_bytes -= self.cached_len(&stored);
@@ -188,7 +188,10 @@ impl Records {
     }
 
     /// The records at or after a revision, oldest first.
-    pub fn since(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> + Clone {
+    pub(crate) fn since(
+        &self,
+        from: Revision,
+    ) -> impl Iterator<Item = (Revision, &Stored)> + Clone {
         let after = self.pages.partition_point(|page| page.first <= from);
         let (page, after) = self.pages.split_at(after);
         let page = page.last();
@@ -200,7 +203,7 @@ impl Records {
     }
 
     /// All records, oldest first.
-    pub fn iter(&self) -> impl Iterator<Item = (Revision, &Stored)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Revision, &Stored)> {
         self.pages.iter().flat_map(Page::iter)
     }
 }

@@ -52,7 +52,7 @@ pub struct Spill {
 
 /// The retained records.
 #[derive(Debug, Default)]
-pub struct Retained {
+pub(crate) struct Retained {
     /// Each with its number of claims.
     records: BTreeMap<Revision, (Stored, usize)>,
     by_claim: BTreeMap<u64, Share>,
@@ -93,7 +93,7 @@ impl Clone for Retained {
 }
 
 impl Retained {
-    pub fn get(&self, at: Revision) -> Option<&Stored> {
+    pub(crate) fn get(&self, at: Revision) -> Option<&Stored> {
         self.records.get(&at).map(|(stored, _)| stored)
     }
 
@@ -148,17 +148,17 @@ impl Retained {
 
 impl KeySpace {
     /// Returns the size of the retained records.
-    pub fn retained_bytes(&self) -> u64 {
+    pub(crate) fn retained_bytes(&self) -> u64 {
         self.retained.bytes
     }
 
     /// Whether values can be read after their rows are deleted.
-    pub fn can_retain(&self) -> bool {
+    pub(crate) fn can_retain(&self) -> bool {
         self.backend().is_none_or(|backend| backend.spill_file().is_some())
     }
 
     /// Begins a step of removal by releasing up to `budget` records that no reader needs.
-    pub fn release_retained(&mut self, budget: usize) -> Spill {
+    pub(crate) fn release_retained(&mut self, budget: usize) -> Spill {
         let mut spill = Spill { archive: self.backend().cloned(), ..Spill::default() };
         self.retained.evict_spilled();
         self.retained.release(budget, &mut spill);
@@ -182,7 +182,7 @@ impl KeySpace {
     }
 
     /// Returns the records from `from` on, including those retained for `pin`, oldest first.
-    pub fn records_for<'a>(
+    pub(crate) fn records_for<'a>(
         &'a self,
         pin: &Pin,
         from: Revision,
@@ -210,7 +210,7 @@ impl KeySpace {
 }
 
 /// Merges two sequences that are ordered by `key`. An item of `first` replaces an equal one.
-pub fn merge<T: Clone, K: Ord>(
+pub(crate) fn merge<T: Clone, K: Ord>(
     first: impl Iterator<Item = T> + Clone,
     second: impl Iterator<Item = T> + Clone,
     key: impl Fn(&T) -> K + Clone,

@@ -32,14 +32,14 @@ const RANKED_BYTES: usize = 7;
 
 /// A sort order other than ascending by key.
 #[derive(Clone, Copy, Debug)]
-pub struct Order {
+pub(crate) struct Order {
     target: SortTarget,
     is_descending: bool,
 }
 
 /// A key-value that passed the filters.
 #[derive(Debug)]
-pub struct Match {
+pub(crate) struct Match {
     pub reference: Reference,
     /// The record without its value, for `keys_only`.
     pub key_only: Option<Record>,
@@ -47,7 +47,7 @@ pub struct Match {
 
 /// The candidates for a sorted result.
 #[derive(Debug)]
-pub struct Sorter {
+pub(crate) struct Sorter {
     order: Order,
     limit: usize,
     added: usize,
@@ -79,12 +79,12 @@ struct Ranked {
 
 impl Order {
     /// Returns `None` for ascending key order, which needs no sorting.
-    pub fn new(target: SortTarget, order: SortOrder) -> Option<Self> {
+    pub(crate) fn new(target: SortTarget, order: SortOrder) -> Option<Self> {
         let is_descending = order == SortOrder::Descend;
         (is_descending || target != SortTarget::Key).then_some(Self { target, is_descending })
     }
 
-    pub fn is_by_value(self) -> bool {
+    pub(crate) fn is_by_value(self) -> bool {
         self.target == SortTarget::Value
     }
 
@@ -95,10 +95,10 @@ impl Order {
 
 impl Sorter {
     /// The memory of one match.
-    pub const MATCH_BYTES: usize = size_of::<Ranked>();
+    pub(crate) const MATCH_BYTES: usize = size_of::<Ranked>();
 
     /// Creates a sorter for the first `limit` of about `expected` matches.
-    pub fn new(order: Order, limit: usize, expected: usize) -> Self {
+    pub(crate) fn new(order: Order, limit: usize, expected: usize) -> Self {
         let level = match order.is_by_value() {
             true => Level { unranked: Vec::with_capacity(expected), ..Level::default() },
             false => Level { heap: BinaryHeap::with_capacity(expected), ..Level::default() },
@@ -107,7 +107,7 @@ impl Sorter {
     }
 
     /// Adds the next match in key order. `metadata` is its record, which may lack the value.
-    pub fn add(&mut self, found: Match, metadata: &Record) {
+    pub(crate) fn add(&mut self, found: Match, metadata: &Record) {
         let (view, position, level) = (metadata.view(), self.added, &mut self.levels[0]);
         self.added += 1;
         let target = match self.order.target {
@@ -131,7 +131,7 @@ impl Sorter {
 
     /// Removes the match that sorts last within the limit. It is pending if `budget` runs out or
     /// `values` must be loaded.
-    pub fn take_last(
+    pub(crate) fn take_last(
         &mut self,
         space: &KeySpace,
         budget: &mut usize,
@@ -184,7 +184,7 @@ impl Sorter {
     }
 
     /// Returns the bytes that the matches take, without their keys.
-    pub fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.len * Self::MATCH_BYTES
     }
 }

@@ -9,7 +9,7 @@ use super::record::{Kind, Record};
 
 /// A record or its stub.
 #[derive(Clone, Debug)]
-pub enum Stored {
+pub(crate) enum Stored {
     /// The record is in memory.
     Held(Record),
     /// The record is only in the backend. Tombstones are never archived.
@@ -18,7 +18,7 @@ pub enum Stored {
 
 /// The part of an archived record that stays in memory.
 #[derive(Clone, Debug)]
-pub struct Archived {
+pub(crate) struct Archived {
     /// A record with the same key and no value. Old versions of a key share one.
     pub head: Record,
     /// The encoded length of the record, and [`HAS_METADATA`].
@@ -34,54 +34,54 @@ const HAS_METADATA: u32 = 1 << 31;
 
 impl Archived {
     /// Returns the encoded length of the record.
-    pub fn len(&self) -> u32 {
+    pub(crate) fn len(&self) -> u32 {
         self.len_and_flag & !HAS_METADATA
     }
 
     /// Whether `head` also has this record's other fields, as it does for a key's latest version.
-    pub fn has_metadata(&self) -> bool {
+    pub(crate) fn has_metadata(&self) -> bool {
         self.len_and_flag & HAS_METADATA != 0
     }
 
     /// The stub of `record`, whose row has this `hash`. `head` is that record without its value.
-    pub fn new(head: Record, record: &[u8], hash: u64) -> Self {
+    pub(crate) fn new(head: Record, record: &[u8], hash: u64) -> Self {
         assert!(record.len() < HAS_METADATA as usize, "a record is smaller than 2 GiB");
         let len_and_flag = record.len() as u32 | HAS_METADATA;
         Self { head, len_and_flag, crc: crc32c::crc32c(record), hash }
     }
 
     /// The same stub with a `head` that has only the key right.
-    pub fn sharing(&self, head: Record) -> Self {
+    pub(crate) fn sharing(&self, head: Record) -> Self {
         Self { head, len_and_flag: self.len(), ..*self }
     }
 }
 
 impl Stored {
     /// Creates the stub of a key's latest record. See [`Archived::new`].
-    pub fn stub(head: Record, record: &[u8], hash: u64) -> Self {
+    pub(crate) fn stub(head: Record, record: &[u8], hash: u64) -> Self {
         Self::Archived(Box::new(Archived::new(head, record, hash)))
     }
 
-    pub fn key(&self) -> &[u8] {
+    pub(crate) fn key(&self) -> &[u8] {
         match self {
             Self::Held(record) => record.key(),
             Self::Archived(archived) => archived.head.key(),
         }
     }
 
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Held(record) => record.kind(),
             Self::Archived(_) => Kind::Put,
         }
     }
 
-    pub fn is_archived(&self) -> bool {
+    pub(crate) fn is_archived(&self) -> bool {
         matches!(self, Self::Archived(_))
     }
 
     /// Returns the encoded length of the record.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Held(record) => record.as_ref().len(),
             Self::Archived(archived) => archived.len() as usize,
@@ -89,7 +89,7 @@ impl Stored {
     }
 
     /// Returns a record whose fields are right, except possibly for the value.
-    pub fn metadata(&self) -> Option<&Record> {
+    pub(crate) fn metadata(&self) -> Option<&Record> {
         match self {
             Self::Held(record) => Some(record),
             Self::Archived(archived) => archived.has_metadata().then_some(&archived.head),
@@ -97,12 +97,12 @@ impl Stored {
     }
 
     /// Like [`Self::metadata`], for a key's latest record.
-    pub fn latest(&self) -> &Record {
+    pub(crate) fn latest(&self) -> &Record {
         self.metadata().expect("a key's latest record keeps its metadata")
     }
 
     /// Returns the length of the value of a key's latest record.
-    pub fn value_len(&self) -> usize {
+    pub(crate) fn value_len(&self) -> usize {
         let head = self.latest();
         // A stub lacks the value's field: a tag, the length and the bytes.
         match (self.len() - head.as_ref().len()).checked_sub(1) {
@@ -115,7 +115,7 @@ impl Stored {
     }
 
     /// Returns the budget cost of reading the record. Large archived records cost more.
-    pub fn load_cost(&self) -> usize {
+    pub(crate) fn load_cost(&self) -> usize {
         1 + if self.is_archived() { self.len() / BYTES_PER_CHANGE } else { 0 }
     }
 }

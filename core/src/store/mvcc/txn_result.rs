@@ -63,7 +63,6 @@ impl FoundTxn {
     }
 
     /// See [`Found::from_response`].
-    #[doc(hidden)]
     #[must_use]
     pub fn from_response(response: &TxnResponse) -> Self {
         let range = |operation: &ResponseOp| match &operation.response {

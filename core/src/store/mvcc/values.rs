@@ -24,7 +24,7 @@ use super::records::Records;
 use super::{Archive, KeySpace, Record, Revision, Stored};
 
 /// Limits a read-ahead when the step's own budget is larger.
-pub const MAX_LOAD_COST: usize = 1024;
+pub(crate) const MAX_LOAD_COST: usize = 1024;
 /// The maximum number of records in one backend read.
 const MAX_RUN: usize = 1024;
 /// Limits the length of a backend read, per record used from the previous one.
@@ -50,7 +50,7 @@ pub struct Values {
 
 /// The values that the result of a range holds. It refers to the others.
 #[derive(Clone, Copy, Debug, Default)]
-pub enum Hold {
+pub(crate) enum Hold {
     #[default]
     All,
     /// Up to this many bytes. A result of that size is loaded whole.
@@ -62,7 +62,7 @@ pub enum Hold {
 }
 
 impl Hold {
-    pub fn allows(self, bytes: usize) -> bool {
+    pub(crate) fn allows(self, bytes: usize) -> bool {
         match self {
             Self::All => true,
             Self::Small(max) | Self::Cached(max) => bytes <= max as usize,
@@ -117,7 +117,6 @@ impl Values {
 
     /// Makes the pages of a streamed range refer to their values too. The driver must send a page
     /// before it reads the next.
-    #[doc(hidden)]
     #[must_use]
     pub fn streaming_pages(self) -> Self {
         Self { hold: Hold::Nothing, ..self }
@@ -133,7 +132,6 @@ impl Values {
     }
 
     /// Returns the size of the requested and loaded values.
-    #[doc(hidden)]
     #[must_use]
     pub fn memory(&self) -> usize {
         self.load.as_ref().map_or(0, |load| {
@@ -371,7 +369,7 @@ fn run_length(wanted: &[Wanted], max: usize) -> usize {
 
 impl KeySpace {
     /// Makes the records at `revisions` available in `values`.
-    pub fn fetch(&self, revisions: &[Revision], values: &mut Values) -> Poll<()> {
+    pub(crate) fn fetch(&self, revisions: &[Revision], values: &mut Values) -> Poll<()> {
         self.fetch_records(revisions.iter().map(|at| (*at, self.records.get(*at))), values)
     }
 
@@ -384,7 +382,7 @@ impl KeySpace {
     }
 
     /// Makes consecutive `records` available, until their `cost` reaches `budget`.
-    pub fn fetch_from<'a>(
+    pub(crate) fn fetch_from<'a>(
         &self,
         records: impl Iterator<Item = (Revision, &'a Stored)>,
         budget: usize,
@@ -408,7 +406,7 @@ impl KeySpace {
     }
 
     /// Returns one record. If that takes a load, it includes the records `ahead`, up to `budget`.
-    pub fn read<'a, I: Iterator<Item = Revision>>(
+    pub(crate) fn read<'a, I: Iterator<Item = Revision>>(
         &self,
         (at, stored): (Revision, &'a Stored),
         ahead: impl FnOnce() -> I,

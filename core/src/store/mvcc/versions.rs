@@ -5,7 +5,7 @@ use super::{KeySpace, Revision, Stored};
 use crate::api::KeyRange;
 
 /// The stored records of one key.
-pub struct Versions<'a> {
+pub(crate) struct Versions<'a> {
     space: &'a KeySpace,
     history: &'a History,
 }
@@ -22,17 +22,17 @@ impl KeySpace {
 }
 
 impl<'a> Versions<'a> {
-    pub fn key(&self) -> &'a [u8] {
+    pub(crate) fn key(&self) -> &'a [u8] {
         self.space.key_of(self.history)
     }
 
     /// Returns the revision of the version visible at `main`, if the key was live then.
-    pub fn live_at(&self, main: i64) -> Option<Revision> {
+    pub(crate) fn live_at(&self, main: i64) -> Option<Revision> {
         self.history.at(main)
     }
 
     /// Returns the records at or after `from`, oldest first.
-    pub fn since(&self, from: Revision) -> impl Iterator<Item = (Revision, &'a Stored)> {
+    pub(crate) fn since(&self, from: Revision) -> impl Iterator<Item = (Revision, &'a Stored)> {
         self.history.since(from).map(|at| (at, self.space.records.get(at)))
     }
 }

@@ -14,7 +14,7 @@ const NEVER: i64 = -1;
 
 /// An inclusive range of readable revisions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Window {
+pub(crate) struct Window {
     /// The compact revision, or `None` if nothing was ever compacted.
     pub oldest: Option<i64>,
     /// The current revision.
@@ -23,7 +23,7 @@ pub struct Window {
 
 impl Window {
     /// Resolves the revision of a range request. Zero or less means the current one (KV-10).
-    pub fn pick(&self, requested: i64) -> Result<i64, RequestError> {
+    pub(crate) fn pick(&self, requested: i64) -> Result<i64, RequestError> {
         if requested > self.newest {
             return Err(RequestError::FutureRevision);
         }
@@ -36,7 +36,7 @@ impl Window {
 
     /// Validates the revision of a range inside a transaction. As in etcd, only 0 means the current
     /// one here, and a negative revision is compared with the compact revision.
-    pub fn check(&self, requested: i64) -> Result<(), RequestError> {
+    pub(crate) fn check(&self, requested: i64) -> Result<(), RequestError> {
         if requested > self.newest {
             return Err(RequestError::FutureRevision);
         }
@@ -47,7 +47,7 @@ impl Window {
     }
 
     /// The compact revision in the wire format.
-    pub fn compacted(&self) -> i64 {
+    pub(crate) fn compacted(&self) -> i64 {
         self.oldest.unwrap_or(NEVER)
     }
 }

@@ -25,7 +25,6 @@ const OLDEST: Revision = Revision { main: 0, sub: 0 };
 
 /// What a [`UsageScan`] reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct UsageQuery {
     /// Only keys with this prefix are counted.
     pub prefix: Vec<u8>,
@@ -42,7 +41,6 @@ pub struct UsageQuery {
 
 /// The size by which prefixes and keys are ranked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum UsageOrder {
     /// Live and history bytes together.
     Total,
@@ -54,7 +52,6 @@ pub enum UsageOrder {
 
 /// The space that some keys use, in the bytes that [`Store::size_in_use`] counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Usage {
     /// The number of keys that exist.
     pub live_keys: u64,
@@ -68,7 +65,6 @@ pub struct Usage {
 
 /// The usage of one prefix or key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct UsageEntry {
     /// The prefix or key, up to [`Self::MAX_NAME`] bytes.
     pub name: Vec<u8>,
@@ -80,7 +76,6 @@ pub struct UsageEntry {
 
 /// The result of a [`UsageScan`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct UsageReport {
     /// The revision that the report describes.
     pub revision: i64,

@@ -14,7 +14,7 @@ use super::ranking::Ranking;
 use super::{Usage, UsageEntry, UsageQuery};
 
 #[derive(Debug)]
-pub struct Prefixes {
+pub(crate) struct Prefixes {
     /// The length of the prefix that all keys share.
     base: usize,
     separator: u8,
@@ -27,7 +27,7 @@ pub struct Prefixes {
 }
 
 impl Prefixes {
-    pub fn new(query: &UsageQuery) -> Self {
+    pub(crate) fn new(query: &UsageQuery) -> Self {
         Self {
             base: query.prefix.len(),
             separator: query.separator,
@@ -39,7 +39,7 @@ impl Prefixes {
     }
 
     /// Adds a key, which must sort after all earlier ones.
-    pub fn add(&mut self, key: &[u8], usage: Usage) {
+    pub(crate) fn add(&mut self, key: &[u8], usage: Usage) {
         let group = self.group_of(key);
         self.close(|prefix| !group.starts_with(prefix));
         match self.open.last_mut() {
@@ -50,7 +50,7 @@ impl Prefixes {
         self.last.extend_from_slice(group);
     }
 
-    pub fn into_entries(mut self) -> Vec<UsageEntry> {
+    pub(crate) fn into_entries(mut self) -> Vec<UsageEntry> {
         self.close(|_| true);
         self.ranking.into_entries()
     }

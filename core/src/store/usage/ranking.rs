@@ -6,7 +6,7 @@ use core::cmp::Reverse;
 use super::{Usage, UsageEntry, UsageOrder, UsageQuery};
 
 #[derive(Debug)]
-pub struct Ranking {
+pub(crate) struct Ranking {
     order: UsageOrder,
     top: usize,
     /// Largest first, and by name among equal sizes.
@@ -14,11 +14,11 @@ pub struct Ranking {
 }
 
 impl Ranking {
-    pub fn new(query: &UsageQuery) -> Self {
+    pub(crate) fn new(query: &UsageQuery) -> Self {
         Self { order: query.order, top: query.top.min(UsageQuery::MAX_TOP), entries: Vec::new() }
     }
 
-    pub fn offer(&mut self, name: &[u8], usage: Usage) {
+    pub(crate) fn offer(&mut self, name: &[u8], usage: Usage) {
         let kept = &name[..name.len().min(UsageEntry::MAX_NAME)];
         let rank = (Reverse(self.size(usage)), kept);
         let precedes = |it: &UsageEntry| (Reverse(self.size(it.usage)), &it.name[..]) <= rank;
@@ -30,7 +30,7 @@ impl Ranking {
         }
     }
 
-    pub fn into_entries(self) -> Vec<UsageEntry> {
+    pub(crate) fn into_entries(self) -> Vec<UsageEntry> {
         self.entries
     }
 

@@ -27,7 +27,7 @@ const CHECKED: &str = "a change was checked before it was proposed";
 const EXPIRIES_PER_ENTRY: usize = 100;
 
 /// Returns the v2 action that a change requests.
-pub fn action(change: &V2Change) -> V2Action {
+pub(crate) fn action(change: &V2Change) -> V2Action {
     let compares = |value: &str, index| index > 0 || !value.is_empty();
     match change.change.as_ref().expect(CHECKED) {
         Change::Append(_) | Change::Put(V2Put { exists: Some(false), .. }) => V2Action::V2Create,

@@ -31,43 +31,43 @@ impl Default for V2Limits {
 
 /// The last events, in order.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     events: VecDeque<V2Event>,
     bytes: usize,
     pub(super) limits: V2Limits,
 }
 
 /// Returns an event's index.
-pub fn index(event: &V2Event) -> u64 {
+pub(crate) fn index(event: &V2Event) -> u64 {
     event.node.as_ref().map_or(0, |node| node.modified)
 }
 
 /// Returns an event's backend row.
-pub fn row(event: &V2Event) -> Row {
+pub(crate) fn row(event: &V2Event) -> Row {
     let key = RowKey::V2Event(index(event)).encode();
     Row { key, value: Some(event.encode_to_vec().into()) }
 }
 
 impl History {
     /// Returns the index of the last change.
-    pub fn index(&self) -> u64 {
+    pub(crate) fn index(&self) -> u64 {
         self.events.back().map_or(0, index)
     }
 
     /// Appends the next event, and records its row.
-    pub fn push(&mut self, event: V2Event, replaced: &mut Replaced) {
+    pub(crate) fn push(&mut self, event: V2Event, replaced: &mut Replaced) {
         replaced.push((None, Some(row(&event))));
         self.load(event);
     }
 
     /// Appends an event whose row already exists.
-    pub fn load(&mut self, event: V2Event) {
+    pub(crate) fn load(&mut self, event: V2Event) {
         self.bytes += event.encoded_len();
         self.events.push_back(event);
     }
 
     /// Drops the oldest events if there are too many. The last one stays: it holds the index.
-    pub fn trim(&mut self, replaced: &mut Replaced) {
+    pub(crate) fn trim(&mut self, replaced: &mut Replaced) {
         let V2Limits { events, bytes } = self.limits;
         while (self.events.len() > events || self.bytes > bytes) && self.events.len() > 1 {
             let Some(event) = self.events.pop_front() else { return };
@@ -77,7 +77,7 @@ impl History {
     }
 
     /// Returns the first event at or after `since` that matches a watch on `path`, if any.
-    pub fn find(
+    pub(crate) fn find(
         &self,
         path: &str,
         recursive: bool,
@@ -98,7 +98,7 @@ impl History {
     }
 
     /// Returns the rows of all events.
-    pub fn rows(&self) -> impl Iterator<Item = Row> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.events.iter().map(row)
     }
 }

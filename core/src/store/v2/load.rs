@@ -13,12 +13,12 @@ use crate::store::rows::{Damage, Row};
 
 impl V2Keys {
     /// Returns all v2 rows, in key order.
-    pub fn rows(&self) -> impl Iterator<Item = Row> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.tree.rows().chain(self.history.rows())
     }
 
     /// Loads a node's row. Its parent directory must already be loaded.
-    pub fn load_node(&mut self, key: &[u8], path: &str, value: &[u8]) -> Result<(), Damage> {
+    pub(crate) fn load_node(&mut self, key: &[u8], path: &str, value: &[u8]) -> Result<(), Damage> {
         let corrupt = |what: &str| Damage::row(key, what);
         let malformed = || corrupt("is not a valid v2 key");
         let message = V2Node::decode(value).map_err(|_| malformed())?;
@@ -36,7 +36,7 @@ impl V2Keys {
     }
 
     /// Loads an event's row. Indexes must be consecutive.
-    pub fn load_event(&mut self, key: &[u8], at: u64, value: &[u8]) -> Result<(), Damage> {
+    pub(crate) fn load_event(&mut self, key: &[u8], at: u64, value: &[u8]) -> Result<(), Damage> {
         let corrupt = |what: &str| Damage::row(key, what);
         let event = V2Event::decode(value).map_err(|_| corrupt("is not a valid v2 event"))?;
         let last = self.history.index();

@@ -42,7 +42,7 @@ use self::tree::Tree;
 
 /// The v2 tree and its event history.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct V2Keys {
+pub(crate) struct V2Keys {
     tree: Tree,
     history: History,
 }
@@ -51,7 +51,7 @@ pub struct V2Keys {
 type Replaced = Vec<(Option<Row>, Option<Row>)>;
 
 impl V2Keys {
-    pub fn get(&self, path: &str, recursive: bool) -> V2Response {
+    pub(crate) fn get(&self, path: &str, recursive: bool) -> V2Response {
         let found = self.tree.get(path).map(|node| {
             let node = Some(self.tree.list(path, node, recursive));
             Some(V2Event { action: V2Action::V2Get.into(), node, ..V2Event::default() })
@@ -59,24 +59,24 @@ impl V2Keys {
         self.v2_response(found)
     }
 
-    pub fn event(&self, path: &str, recursive: bool, since: u64) -> V2Response {
+    pub(crate) fn event(&self, path: &str, recursive: bool, since: u64) -> V2Response {
         let since = if since == 0 { self.index() + 1 } else { since };
         self.v2_response(self.history.find(path, recursive, since).map(Option::<&_>::cloned))
     }
 
-    pub fn index(&self) -> u64 {
+    pub(crate) fn index(&self) -> u64 {
         self.history.index()
     }
 
-    pub fn set_limits(&mut self, limits: V2Limits) {
+    pub(crate) fn set_limits(&mut self, limits: V2Limits) {
         self.history.limits = limits;
     }
 
-    pub fn limits(&self) -> V2Limits {
+    pub(crate) fn limits(&self) -> V2Limits {
         self.history.limits
     }
 
-    pub fn next_expiry(&self) -> Option<i64> {
+    pub(crate) fn next_expiry(&self) -> Option<i64> {
         self.tree.next_expiration().map(|(expiry, _)| expiry)
     }
 

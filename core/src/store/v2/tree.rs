@@ -24,7 +24,7 @@ const ROOT: &Node = &Node { value: None, expiration: None, modified: 0, created:
 
 /// A key with its value, or a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Node {
+pub(crate) struct Node {
     /// `None` for a directory.
     pub value: Option<String>,
     /// The expiration time, in Unix milliseconds.
@@ -37,46 +37,46 @@ pub struct Node {
 
 /// All nodes, indexed by path and by expiration time.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Tree {
+pub(crate) struct Tree {
     nodes: BTreeMap<String, Node>,
     expirations: BTreeSet<(i64, String)>,
 }
 
 impl Node {
     /// Whether it is a directory.
-    pub fn is_dir(&self) -> bool {
+    pub(crate) fn is_dir(&self) -> bool {
         self.value.is_none()
     }
 
     /// Converts the node to a message, without its children.
-    pub fn message(&self, path: &str) -> V2Node {
+    pub(crate) fn message(&self, path: &str) -> V2Node {
         let Self { value, expiration, modified, created } = self.clone();
         let (path, dir, nodes) = (path.into(), self.is_dir(), Vec::new());
         V2Node { path, value, dir, expiration, modified, created, nodes }
     }
 
     /// Returns the node's backend row. The path is stored only in the key.
-    pub fn row(&self, path: &str) -> Row {
+    pub(crate) fn row(&self, path: &str) -> Row {
         let value = self.message("").encode_to_vec();
         Row { key: RowKey::V2Node(path).encode(), value: Some(value.into()) }
     }
 }
 
 /// Returns the parent directory, or `None` for the root.
-pub fn parent(path: &str) -> Option<&str> {
+pub(crate) fn parent(path: &str) -> Option<&str> {
     let (parent, _) = path.rsplit_once('/').filter(|(_, name)| !name.is_empty())?;
     Some(if parent.is_empty() { "/" } else { parent })
 }
 
 /// Returns the path prefix of a directory's descendants.
-pub fn prefix(dir: &str) -> String {
+pub(crate) fn prefix(dir: &str) -> String {
     if dir == "/" { dir.into() } else { format!("{dir}/") }
 }
 
 impl Tree {
     /// Looks up a node. The error's cause is the first prefix of the path that is missing or is not
     /// a directory.
-    pub fn get(&self, path: &str) -> Result<&Node, V2Error> {
+    pub(crate) fn get(&self, path: &str) -> Result<&Node, V2Error> {
         if path == "/" {
             return Ok(ROOT);
         }
@@ -95,7 +95,7 @@ impl Tree {
     }
 
     /// Converts a node to a message with its children, except hidden ones.
-    pub fn list(&self, path: &str, node: &Node, recursive: bool) -> V2Node {
+    pub(crate) fn list(&self, path: &str, node: &Node, recursive: bool) -> V2Node {
         let mut message = node.message(path);
         let dir = prefix(path);
         let mut from = dir.clone();
@@ -117,13 +117,13 @@ impl Tree {
     }
 
     /// Whether a directory has no children.
-    pub fn is_empty(&self, dir: &str) -> bool {
+    pub(crate) fn is_empty(&self, dir: &str) -> bool {
         let dir = prefix(dir);
         self.nodes.range(dir.clone()..).next().is_none_or(|(path, _)| !path.starts_with(&dir))
     }
 
     /// Adds or replaces a node. Its parent directory must exist.
-    pub fn insert(&mut self, path: &str, node: Node, replaced: &mut Replaced) {
+    pub(crate) fn insert(&mut self, path: &str, node: Node, replaced: &mut Replaced) {
         let row = node.row(path);
         if let Some(end) = node.expiration {
             self.expirations.insert((end, path.into()));
@@ -138,7 +138,7 @@ impl Tree {
     }
 
     /// Removes a node and all its descendants.
-    pub fn remove(&mut self, path: &str, replaced: &mut Replaced) {
+    pub(crate) fn remove(&mut self, path: &str, replaced: &mut Replaced) {
         let dir = prefix(path);
         let inside = self.nodes.range(dir.clone()..).map(|(path, _)| path);
         let inside = inside.take_while(|path| path.starts_with(&dir)).cloned();
@@ -153,12 +153,12 @@ impl Tree {
     }
 
     /// Returns the earliest expiration time, and its node's path.
-    pub fn next_expiration(&self) -> Option<(i64, &str)> {
+    pub(crate) fn next_expiration(&self) -> Option<(i64, &str)> {
         self.expirations.first().map(|(end, path)| (*end, path.as_str()))
     }
 
     /// Returns the rows of all nodes.
-    pub fn rows(&self) -> impl Iterator<Item = Row> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.nodes.iter().map(|(path, node)| node.row(path))
     }
 }

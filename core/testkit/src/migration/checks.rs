@@ -12,18 +12,18 @@ use super::etcd::{Entry, Etcd, id};
 use super::machine::Machine;
 
 #[derive(Default)]
-pub struct Checker {
+pub(crate) struct Checker {
     chosen: Option<Log>,
     /// Whether a member has started on a wholly outdated directory.
     pub was_rolled_back: bool,
 }
 
 impl Checker {
-    pub fn has_chosen(&self) -> bool {
+    pub(crate) fn has_chosen(&self) -> bool {
         self.chosen.is_some()
     }
 
-    pub fn check(&mut self, etcd: &Etcd, machines: &[Machine]) {
+    pub(crate) fn check(&mut self, etcd: &Etcd, machines: &[Machine]) {
         let (members, copies) = machines.split_at(etcd.nodes.len());
         for log in members.iter().filter_map(Machine::decision) {
             expect_eq!(

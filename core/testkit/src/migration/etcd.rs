@@ -13,7 +13,7 @@ use quorate_core::types::{Index, LogId, Term};
 
 /// An entry. Each carries the membership as of its index.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     term: u64,
     voters: BTreeSet<usize>,
     /// The number of members, which are the lowest-numbered nodes.
@@ -23,7 +23,7 @@ pub struct Entry {
 }
 
 #[derive(Clone, Debug)]
-pub struct Node {
+pub(crate) struct Node {
     term: u64,
     pub log: Vec<Entry>,
     /// The number of entries that it knows to be committed.
@@ -34,7 +34,7 @@ pub struct Node {
 
 /// Nodes that are not voters are learners. The ID of node `n` is `n + 1`.
 #[derive(Debug)]
-pub struct Etcd {
+pub(crate) struct Etcd {
     pub nodes: Vec<Node>,
     /// Every entry that a leader has ever committed.
     pub committed: Vec<Entry>,
@@ -44,7 +44,7 @@ pub struct Etcd {
 
 impl Node {
     /// Returns the log summary that `node` reports.
-    pub fn describe(&self, node: usize) -> Log {
+    pub(crate) fn describe(&self, node: usize) -> Log {
         let voters = |entry: &Entry| Voters { ids: entry.voters.iter().map(|n| id(*n)).collect() };
         let mut configurations: Vec<Voters> =
             self.log[self.commit - 1..].iter().map(voters).collect();
@@ -58,11 +58,11 @@ impl Node {
         Log { owner, term, index, configurations, members, ..Log::default() }
     }
 
-    pub fn committed_entries(&self) -> &[Entry] {
+    pub(crate) fn committed_entries(&self) -> &[Entry] {
         &self.log[..self.commit]
     }
 
-    pub fn committed(&self) -> LogId {
+    pub(crate) fn committed(&self) -> LogId {
         LogId { index: Index(self.commit as u64), term: Term(self.log[self.commit - 1].term) }
     }
 
@@ -86,7 +86,7 @@ impl Node {
 impl Etcd {
     /// Creates `nodes` nodes. The first `members` of them are members, and the first `voters` are
     /// voters.
-    pub fn new(voters: usize, members: usize, nodes: usize, changes_members: bool) -> Self {
+    pub(crate) fn new(voters: usize, members: usize, nodes: usize, changes_members: bool) -> Self {
         // The first leader's term. A log that ends in term 1 was just restored.
         let log = vec![Entry { term: 2, voters: (0..voters).collect(), members, moved: None }];
         let node = Node { term: 2, log: log.clone(), commit: 1, matched: None };
@@ -94,19 +94,19 @@ impl Etcd {
     }
 
     /// Whether `node` has applied the entry that adds it. Until then it has nothing to migrate.
-    pub fn has_joined(&self, node: usize) -> bool {
+    pub(crate) fn has_joined(&self, node: usize) -> bool {
         node < self.nodes[node].applied().members
     }
 
     /// A member that moves listens at both URLs until it has applied the change.
-    pub fn is_reachable(&self, member: &Member) -> bool {
+    pub(crate) fn is_reachable(&self, member: &Member) -> bool {
         let node = member.id as usize - 1;
         self.nodes[node].applied().moved != Some(node) || member.peer_ur_ls == [url(node, true)]
     }
 
     /// Stops all nodes, and restores a backup with the same IDs on some. The cluster continues with
     /// the side that has a majority.
-    pub fn restore(&mut self, nodes: &[usize]) {
+    pub(crate) fn restore(&mut self, nodes: &[usize]) {
         (0..self.nodes.len()).for_each(|node| self.stop(node));
         let log = vec![Entry { term: 1, ..self.committed[0].clone() }];
         for node in nodes {
@@ -118,17 +118,17 @@ impl Etcd {
         }
     }
 
-    pub fn is_restored(&self, node: usize) -> bool {
+    pub(crate) fn is_restored(&self, node: usize) -> bool {
         self.nodes[node].term == 1
     }
 
     /// Whether `node` is on the side of a restore that has no majority.
-    pub fn is_left_behind(&self, node: usize) -> bool {
+    pub(crate) fn is_left_behind(&self, node: usize) -> bool {
         self.nodes[node].log[0] != self.committed[0]
     }
 
     /// Lets `node` act, with the peers that run etcd and that it reaches.
-    pub fn step(&mut self, node: usize, peers: &[usize], random: &mut Random) {
+    pub(crate) fn step(&mut self, node: usize, peers: &[usize], random: &mut Random) {
         if self.nodes[node].matched.is_none() {
             if random.below(3) == 0 {
                 self.campaign(node, peers);
@@ -145,7 +145,7 @@ impl Etcd {
     }
 
     /// Stops the process of `node`.
-    pub fn stop(&mut self, node: usize) {
+    pub(crate) fn stop(&mut self, node: usize) {
         self.nodes[node].matched = None;
     }
 
@@ -225,6 +225,6 @@ fn url(node: usize, has_moved: bool) -> String {
     format!("{}{}", if has_moved { "moved" } else { "url" }, id(node))
 }
 
-pub fn id(node: usize) -> u64 {
+pub(crate) fn id(node: usize) -> u64 {
     node as u64 + 1
 }

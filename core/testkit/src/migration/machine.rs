@@ -9,17 +9,17 @@ use super::etcd::{Node, id};
 use super::paxos::decision;
 use super::process::Process;
 
-pub const CLUSTER: ClusterId = ClusterId(7);
+pub(crate) const CLUSTER: ClusterId = ClusterId(7);
 
 /// etcd's files as Quorate finds them. The two may be from different times.
 #[derive(Clone)]
-pub struct Files {
+pub(crate) struct Files {
     pub wal: Node,
     pub database: Node,
 }
 
 #[derive(Clone, Default)]
-pub struct Machine {
+pub(crate) struct Machine {
     /// The member whose data it has.
     pub member: usize,
     /// The files on which Quorate last started.
@@ -34,37 +34,37 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(member: usize) -> Self {
+    pub(crate) fn new(member: usize) -> Self {
         Self { member, ..Self::default() }
     }
 
     /// The operator starts etcd whenever that is possible.
-    pub fn runs_etcd(&self) -> bool {
+    pub(crate) fn runs_etcd(&self) -> bool {
         self.fence.is_none() && self.process.is_none()
     }
 
-    pub fn has_offered(&self) -> bool {
+    pub(crate) fn has_offered(&self) -> bool {
         self.fence.as_ref().is_some_and(|status| status.stage() >= Stage::Offered)
     }
 
-    pub fn decision(&self) -> Option<&Log> {
+    pub(crate) fn decision(&self) -> Option<&Log> {
         decision(self.fence.as_ref()?)
     }
 
-    pub fn files(&self) -> &Files {
+    pub(crate) fn files(&self) -> &Files {
         self.files.as_ref().expect("Quorate has started")
     }
 
-    pub fn process(&mut self) -> &mut Process {
+    pub(crate) fn process(&mut self) -> &mut Process {
         self.process.as_mut().expect("Quorate is running")
     }
 
     /// Returns the initial status for its files.
-    pub fn describe(&self) -> Status {
+    pub(crate) fn describe(&self) -> Status {
         Status::fenced(CLUSTER, self.files().wal.describe(self.member))
     }
 
-    pub fn convert(&mut self) {
+    pub(crate) fn convert(&mut self) {
         let status = self.describe();
         self.converted.insert(id(self.member));
         self.fence = Some(status.clone());

@@ -29,7 +29,6 @@ const MAX_COPIES: usize = 2;
 
 /// A bug injected into the driver, to show that the checks can fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Mistake {
     /// It ignores which side dialed, and so trusts the status in a request.
     CountsRequests,

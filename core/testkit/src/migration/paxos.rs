@@ -10,11 +10,11 @@ use quorate_core::types::NodeId;
 const BALLOT_TICKS: u64 = 100;
 
 /// The statuses of some members.
-pub struct Group<'a>(pub Vec<&'a Status>);
+pub(crate) struct Group<'a>(pub Vec<&'a Status>);
 
 impl<'a> Group<'a> {
     /// The log that a member has decided on, or that a quorum has accepted in one ballot.
-    pub fn chosen(&self) -> Option<&'a Log> {
+    pub(crate) fn chosen(&self) -> Option<&'a Log> {
         let accepted_by_quorum = |status: &&'a Status| {
             let log = status.choice.as_ref()?;
             self.only(|it| it.accepted == status.accepted).is_quorum_of(log).then_some(log)
@@ -27,14 +27,14 @@ impl<'a> Group<'a> {
     }
 
     /// The most up-to-date log, if it is certain to have every committed entry.
-    pub fn safe_log(&self) -> Option<&'a Log> {
+    pub(crate) fn safe_log(&self) -> Option<&'a Log> {
         let best = self.0.iter().map(|status| &status.log).max_by_key(|log| rank(log));
         best.filter(|log| self.is_quorum_of(log))
     }
 
     /// The next step of the undecided member `own`, which is in the group. It has the data of the
     /// members in `held`, and its status has not changed for `stalled` ticks.
-    pub fn next_step(&self, own: &Status, held: &BTreeSet<u64>, stalled: u64) -> Action {
+    pub(crate) fn next_step(&self, own: &Status, held: &BTreeSet<u64>, stalled: u64) -> Action {
         let mut next = own.clone();
         let highest = self.0.iter().map(|status| status.promised).max().unwrap();
         if let Some(log) = self.chosen() {
@@ -86,17 +86,17 @@ impl<'a> Group<'a> {
     }
 }
 
-pub fn decision(status: &Status) -> Option<&Log> {
+pub(crate) fn decision(status: &Status) -> Option<&Log> {
     status.choice.as_ref().filter(|_| status.stage() >= Stage::Decided)
 }
 
 /// Orders logs by §5.4.1, and equal ones by their owners.
-pub fn rank(log: &Log) -> (u64, u64, u64) {
+pub(crate) fn rank(log: &Log) -> (u64, u64, u64) {
     (log.term, log.index, log.owner)
 }
 
 /// Formats an action for the narration.
-pub fn describe(action: &Action) -> String {
+pub(crate) fn describe(action: &Action) -> String {
     match action {
         Action::Persist(status) => {
             let ballot = |it: Ballot| format!("ballot {} of member {}", it.round, it.proposer);

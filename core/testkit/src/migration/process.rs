@@ -25,7 +25,7 @@ enum Conversion {
 }
 
 #[derive(Clone)]
-pub struct Process {
+pub(crate) struct Process {
     real: Participant,
     own: Status,
     committed: LogId,
@@ -45,7 +45,7 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn start(own: Status, committed: LogId) -> Self {
+    pub(crate) fn start(own: Status, committed: LogId) -> Self {
         let (real, conversion) = if own.stage() >= Stage::Offered {
             (Participant::resume(own.clone(), committed, TimeoutScale::default()), Conversion::Done)
         } else if lacks(&own.log, committed) {
@@ -70,14 +70,14 @@ impl Process {
         }
     }
 
-    pub fn status(&self) -> Option<Status> {
+    pub(crate) fn status(&self) -> Option<Status> {
         let expected = (self.conversion == Conversion::Done).then_some(&self.own);
         let reported = self.real.status();
         expect_eq!(reported, expected, "the status of member {}", self.own.log.owner);
         reported.cloned()
     }
 
-    pub fn contacts(&self) -> Vec<&Member> {
+    pub(crate) fn contacts(&self) -> Vec<&Member> {
         let dialed: Vec<&Member> = self.real.contacts().collect();
         let expected: Vec<&Member> =
             self.listed().into_values().chain(self.introduced.values()).collect();
@@ -85,7 +85,7 @@ impl Process {
         dialed
     }
 
-    pub fn step(&self) -> Action {
+    pub(crate) fn step(&self) -> Action {
         let (id, action, expected) = (self.own.log.owner, self.real.step(), self.predict());
         assert!(
             action == expected,
@@ -107,7 +107,7 @@ impl Process {
         action
     }
 
-    pub fn tick(&mut self, ticks: Ticks) {
+    pub(crate) fn tick(&mut self, ticks: Ticks) {
         self.real.tick(ticks);
         self.now += ticks.0;
         self.responses.retain(|_, (_, arrived)| self.now < *arrived + FORGET_PEER);
@@ -116,13 +116,13 @@ impl Process {
         }
     }
 
-    pub fn on_handshake(&mut self) {
+    pub(crate) fn on_handshake(&mut self) {
         self.real.on_handshake();
         self.has_peer_connected = true;
     }
 
     /// Returns whether it dials its peers at once.
-    pub fn on_request(&mut self, theirs: &Status) -> bool {
+    pub(crate) fn on_request(&mut self, theirs: &Status) -> bool {
         let is_new = theirs.cluster == self.own.cluster && self.record_request(theirs);
         let (dials, id) = (self.real.on_request(theirs), self.own.log.owner);
         expect_eq!(
@@ -134,7 +134,7 @@ impl Process {
         dials
     }
 
-    pub fn on_response(&mut self, peer: u64, theirs: Option<Status>) {
+    pub(crate) fn on_response(&mut self, peer: u64, theirs: Option<Status>) {
         self.real.on_response(NodeId(peer), theirs.clone());
         self.dialed.insert(peer);
         if let Some(theirs) = theirs.filter(|it| it.log.owner == peer && self.is_valid(it)) {
@@ -152,25 +152,25 @@ impl Process {
         }
     }
 
-    pub fn converted(&mut self, own: Status) {
+    pub(crate) fn converted(&mut self, own: Status) {
         self.real.converted(own.clone());
         self.own = own;
         self.responses.clear();
         self.change(Conversion::Done);
     }
 
-    pub fn blocked(&mut self) {
+    pub(crate) fn blocked(&mut self) {
         self.real.blocked();
         self.change(Conversion::Failed);
     }
 
-    pub fn persisted(&mut self, own: Status) {
+    pub(crate) fn persisted(&mut self, own: Status) {
         self.real.persisted(own.clone());
         self.own = own;
         self.change(Conversion::Done);
     }
 
-    pub fn fetched(&mut self, log: &Log) {
+    pub(crate) fn fetched(&mut self, log: &Log) {
         self.real.fetched(log);
         self.held.insert(log.owner);
     }

@@ -16,7 +16,7 @@ use crate::store::harness::{Node, configuration, pick, publish};
 const MEMBERS: u64 = 4;
 const MAX_PEERS: usize = 100;
 
-pub fn run(random: &mut Random) {
+pub(crate) fn run(random: &mut Random) {
     (0..3).for_each(|_| one_process(random));
     completion(random);
     if one_in(random, 16) {

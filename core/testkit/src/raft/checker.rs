@@ -14,7 +14,7 @@ use crate::raft::node::Node;
 use crate::wal::model::Model;
 
 /// The global history of commits, leaders and reads.
-pub struct Checker {
+pub(crate) struct Checker {
     /// The committed configurations, each with its log index.
     voters: Vec<(Index, Configuration)>,
     /// The committed entries, each with the term in which it was first seen committed.
@@ -30,18 +30,18 @@ pub struct Checker {
 }
 
 impl Checker {
-    pub fn new(initial: Configuration) -> Self {
+    pub(crate) fn new(initial: Configuration) -> Self {
         let (committed, leaders, candidates, rounds, reads) = Default::default();
         Self { voters: vec![(Index(0), initial)], committed, leaders, candidates, rounds, reads }
     }
 
     /// Returns the configuration in effect after a committed entry.
-    pub fn voters(&self, at: LogId) -> Configuration {
+    pub(crate) fn voters(&self, at: LogId) -> Configuration {
         self.voters.iter().rfind(|(since, _)| *since <= at.index).unwrap().1.clone()
     }
 
     /// Checks that a node uses the newest configuration in its log.
-    pub fn check_voters(&self, node: &Node) {
+    pub(crate) fn check_voters(&self, node: &Node) {
         let log = &node.written;
         let newest = log.entries.iter().rev().find_map(|it| Configuration::in_command(&it.command));
         let newest = newest.or_else(|| (!node.raft.is_recovering()).then(|| self.voters(log.base)));
@@ -53,29 +53,29 @@ impl Checker {
     }
 
     /// Returns whether the node is leader, and has flushed since its election.
-    pub fn has_seen_lead(&self, raft: &Raft) -> bool {
+    pub(crate) fn has_seen_lead(&self, raft: &Raft) -> bool {
         raft.node().is_leader() && self.leaders.contains_key(&raft.node().current_term())
     }
 
     /// Returns the number of committed entries.
-    pub fn committed(&self) -> usize {
+    pub(crate) fn committed(&self) -> usize {
         self.committed.len()
     }
 
     /// Records the start of a read, and returns its number.
-    pub fn read(&mut self) -> u64 {
+    pub(crate) fn read(&mut self) -> u64 {
         self.reads.push(self.committed.len());
         self.reads.len() as u64 - 1
     }
 
-    pub fn check_read(&self, round: u64, index: Index) {
+    pub(crate) fn check_read(&self, round: u64, index: Index) {
         let min_index = self.reads[round as usize];
         assert!(index.0 >= min_index as u64, "a read at {index}, after {min_index} was committed");
     }
 
     /// Checks and records a node's state after a flush. `node.written` must include that flush's
     /// writes.
-    pub fn observe(&mut self, node: &Node) {
+    pub(crate) fn observe(&mut self, node: &Node) {
         let (id, view, log) = (node.raft.node().id(), View::of(node.raft.node()), &node.written);
         expect_eq!(view.last, log.last(), "{id} has other entries than it writes");
         let durable = log.at(view.durable);
@@ -110,7 +110,7 @@ impl Checker {
         entries.extend(new.map(|index| log.at(Index(index)).expect("it is not discarded yet")));
     }
 
-    pub fn check_committed(&self, entry: LogId) {
+    pub(crate) fn check_committed(&self, entry: LogId) {
         let committed = entry.index.0.checked_sub(1).map(|at| self.committed.get(at as usize));
         assert!(
             committed.is_none_or(|it| it.is_some_and(|it| it.0 == entry)),
@@ -119,7 +119,7 @@ impl Checker {
     }
 
     /// Checks an outgoing message.
-    pub fn sent(&mut self, node: &Node, envelope: &Envelope) {
+    pub(crate) fn sent(&mut self, node: &Node, envelope: &Envelope) {
         let (Envelope { from, to, term, message }, disk) = (envelope, &node.disk);
         // A later term may have overwritten the state that the message depends on.
         let is_same_term = disk.log.hard.term == *term;
@@ -157,7 +157,7 @@ impl Checker {
 
 /// Checks that a leader can be elected after the permanent loss of any one node. A node that has
 /// lost data is treated as that node.
-pub fn check_electable(nodes: &[Node]) {
+pub(crate) fn check_electable(nodes: &[Node]) {
     let corrupt = nodes.iter().position(|node| !node.disk.is_intact());
     for down in corrupt.map_or(0..nodes.len(), |at| at..at + 1) {
         let up = |id: NodeId| nodes.get(id.0 as usize - 1).filter(|_| id.0 as usize - 1 != down);
@@ -179,7 +179,7 @@ pub fn check_electable(nodes: &[Node]) {
 
 /// Checks that a node that has lost entries would not vote for a candidate with the same truncated
 /// log. Random elections rarely exercise this.
-pub fn check_rejects_own_log(node: &Node, from: NodeId) {
+pub(crate) fn check_rejects_own_log(node: &Node, from: NodeId) {
     let (to, term, last) = (
         node.raft.node().id(),
         node.raft.node().current_term().next(),
@@ -199,7 +199,7 @@ pub fn check_rejects_own_log(node: &Node, from: NodeId) {
 /// Ticks a node. A candidate must not time out while its term is being persisted, because it has
 /// not requested votes yet. Otherwise no election could succeed when an fsync takes an election
 /// timeout.
-pub fn tick_and_check(node: &mut Node, election: Ticks) {
+pub(crate) fn tick_and_check(node: &mut Node, election: Ticks) {
     let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
     let waits = is_unsynced && View::of(node.raft.node()).role == RoleKind::Candidate;
     node.raft.tick(Ticks(1));
@@ -230,7 +230,7 @@ fn check_stall(node: &mut Node, election: Ticks) {
 
 /// Delivers a message. A node without its store accepts each matching append, because a quorum may need
 /// it, until its backlog exceeds `max_unapplied` and the leader has committed enough to send a snapshot.
-pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64) {
+pub(crate) fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64) {
     if let Message::SnapshotAck { id: outgoing, .. } = envelope.message {
         node.unacked_chunks.remove(&(envelope.from, outgoing));
     }
@@ -265,7 +265,7 @@ pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64
 
 /// Checks that an unacknowledged snapshot chunk is resent within two election timeouts, unless the
 /// transfer is aborted. Otherwise each lost chunk would cost a whole snapshot.
-pub fn check_retransmissions(node: &mut Node, outputs: &[Output], election: Ticks) {
+pub(crate) fn check_retransmissions(node: &mut Node, outputs: &[Output], election: Ticks) {
     for output in outputs {
         if let Output::Send(Envelope {
             to,
@@ -285,7 +285,7 @@ pub fn check_retransmissions(node: &mut Node, outputs: &[Output], election: Tick
 
 /// Checks that the log retained for lagging peers is within the retention limit or the snapshot
 /// size, whichever is larger.
-pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
+pub(crate) fn check_retention(node: &Node, config: &Config, snapshot: u64) {
     let (view, log) = (View::of(node.raft.node()), node.raft.node().log());
     let tail = Index(node.applied.index.0.saturating_sub(config.limits.trailing_entries));
     let dispensable = tail.min(node.stored).min(view.durable);
@@ -299,6 +299,6 @@ pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
 }
 
 /// Formats all nodes on one line.
-pub fn describe_nodes(nodes: &[Node]) -> String {
+pub(crate) fn describe_nodes(nodes: &[Node]) -> String {
     nodes.iter().map(Node::to_string).collect::<Vec<_>>().join("; ")
 }

@@ -24,7 +24,7 @@ use crate::wal::model::{Model, entry};
 
 /// The state that survives a restart.
 #[derive(Clone, Debug)]
-pub struct Disk {
+pub(crate) struct Disk {
     pub log: Model,
     /// The last entry persisted in the backend.
     pub stored: LogId,
@@ -39,13 +39,13 @@ pub struct Disk {
 }
 
 /// A task for the store.
-pub enum Work {
+pub(crate) enum Work {
     Apply(LogId),
     Install(LogId),
 }
 
 /// A process, and its disk.
-pub struct Node {
+pub(crate) struct Node {
     pub raft: Raft,
     pub disk: Disk,
     /// The log with the writes that are not durable yet.
@@ -71,7 +71,7 @@ pub struct Node {
 
 impl Disk {
     /// Returns the disk of an initial member.
-    pub fn bootstrapped() -> Self {
+    pub(crate) fn bootstrapped() -> Self {
         Self {
             log: Model { entries: vec![entry(1, 1, b"")], ..Model::bootstrapped() },
             stored: LogId::default(),
@@ -83,7 +83,7 @@ impl Disk {
     }
 
     /// Truncates the last entries, as `wal/repair.rs` does after corruption.
-    pub fn lose_entries(&mut self, count: u64) {
+    pub(crate) fn lose_entries(&mut self, count: u64) {
         let last = self.log.last();
         let end = Index(last.index.0.saturating_sub(count).max(1)).max(self.stored.index);
         self.log.entries.retain(|entry| entry.index <= end);
@@ -91,7 +91,7 @@ impl Disk {
     }
 
     /// Simulates corruption that brings overwritten entries back.
-    pub fn lose_replacement(&mut self) {
+    pub(crate) fn lose_replacement(&mut self) {
         let last = self.log.last();
         self.log.entries = self.former_log().unwrap().entries.clone();
         self.repair(last);
@@ -107,25 +107,25 @@ impl Disk {
     }
 
     /// Returns the log that would remain if corruption destroyed the write that overwrote entries.
-    pub fn former_log(&self) -> Option<&Model> {
+    pub(crate) fn former_log(&self) -> Option<&Model> {
         self.replaced.as_ref().filter(|former| {
             let fits = former.base == self.log.base && former.covers(self.stored);
             fits && !former.last().is_as_recent_as(self.log.last())
         })
     }
 
-    pub fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.lost_through.is_none() && !self.lacks_store
     }
 
-    pub fn lose_store(&mut self) {
+    pub(crate) fn lose_store(&mut self) {
         narrate!("  the restarting node loses its store");
         (self.stored, self.lacks_store) = (LogId::default(), true);
     }
 }
 
 impl Node {
-    pub fn start(config: Config, all: &[NodeId], mut disk: Disk, checker: &Checker) -> Self {
+    pub(crate) fn start(config: Config, all: &[NodeId], mut disk: Disk, checker: &Checker) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index && disk.snapshots.contains(&base) {
             disk.stored = base;
@@ -164,14 +164,14 @@ impl Node {
     }
 
     /// Whether Raft has no unfinished work.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.raft.pending() == quorate_raft::Pending::default()
             && self.raft.node().pending_reads() == 0
             && !self.raft.node().is_transferring()
     }
 
     /// Persists the oldest writes, with a single receipt.
-    pub fn sync(&mut self, limit: usize) {
+    pub(crate) fn sync(&mut self, limit: usize) {
         let mut last = None;
         for write in self.writes.drain(..limit.min(self.writes.len())) {
             narrate!("n{} persists {write}", self.raft.node().id());
@@ -187,7 +187,7 @@ impl Node {
         self.raft.persisted(number);
     }
 
-    pub fn apply(&mut self, limit: usize) {
+    pub(crate) fn apply(&mut self, limit: usize) {
         for work in self.work.drain(..limit.min(self.work.len())) {
             let (Work::Apply(id) | Work::Install(id)) = work;
             narrate!("n{} applies up to {id}", self.raft.node().id());
@@ -201,7 +201,7 @@ impl Node {
     }
 
     /// Syncs the backend.
-    pub fn store(&mut self) {
+    pub(crate) fn store(&mut self) {
         if self.stored != self.applied.index {
             narrate!("n{} persists its store at {}", self.raft.node().id(), self.applied);
         }
@@ -216,7 +216,7 @@ impl Node {
     }
 
     /// Runs the next snapshot task. Each snapshot has `chunks` chunks.
-    pub fn run_snapshot_task(&mut self, chunks: u64, checker: &Checker) {
+    pub(crate) fn run_snapshot_task(&mut self, chunks: u64, checker: &Checker) {
         if let Some(task) = self.snapshot_tasks.front() {
             narrate!("n{} snapshot: {task}", self.raft.node().id());
         }
@@ -240,7 +240,7 @@ impl Node {
                 self.raft.chunk_written(incoming, ChunkOutcome::Partial(chunk.end()));
             }
             Some(SnapshotTask::Delete(snapshot)) => {
-                self.disk.snapshots.retain(|kept| *kept != snapshot)
+                self.disk.snapshots.retain(|kept| *kept != snapshot);
             }
             Some(SnapshotTask::Install(_)) => unreachable!("the store installs a snapshot"),
             None => {}

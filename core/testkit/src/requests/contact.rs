@@ -23,7 +23,7 @@ const RECENT: Ticks = Ticks(4);
 
 /// A record of the messages that one process has received.
 #[derive(Default)]
-pub struct Contact {
+pub(crate) struct Contact {
     /// The highest term received from each member.
     terms: BTreeMap<NodeId, Term>,
     /// The heartbeat responses since the last flush, and the time of each member's last one before
@@ -39,7 +39,7 @@ pub struct Contact {
 }
 
 impl Contact {
-    pub fn received(&mut self, Envelope { from, term, message, .. }: &Envelope) {
+    pub(crate) fn received(&mut self, Envelope { from, term, message, .. }: &Envelope) {
         let known = self.terms.entry(*from).or_default();
         *known = (*known).max(*term);
         self.fresh
@@ -52,7 +52,7 @@ impl Contact {
         }
     }
 
-    pub fn sent(&mut self, envelope: &Envelope, now: Ticks) {
+    pub(crate) fn sent(&mut self, envelope: &Envelope, now: Ticks) {
         if let Message::Heartbeat { read_round: round, .. } = envelope.message {
             self.rounds.entry((envelope.term, round)).or_insert(now);
         }
@@ -60,7 +60,7 @@ impl Contact {
 
     /// Checks that a quorum has acknowledged a heartbeat round sent at or after `since`. With an
     /// older round, another leader could have expired the lease.
-    pub fn check_renewal(
+    pub(crate) fn check_renewal(
         &self,
         (leader, term): (NodeId, Term),
         voters: &Configuration,
@@ -71,13 +71,13 @@ impl Contact {
     }
 
     /// Timestamps the new heartbeat responses with the time `before` this flush.
-    pub fn flushed(&mut self, before: Ticks) {
+    pub(crate) fn flushed(&mut self, before: Ticks) {
         self.echoes.extend(self.fresh.drain(..).map(|echo| (echo, before)));
     }
 
     /// Checks an entry that a leader appends in its own term. `interval` is the lease checkpoint
     /// interval.
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         entry: &Entry,
         (leader, members): (NodeId, &[Member]),

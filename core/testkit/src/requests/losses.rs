@@ -17,7 +17,7 @@ const LOSSES: u64 = 2;
 const TIME_STEPS: (u64, Ticks) = (30, Ticks(20));
 
 /// Returns whether a message serves client requests rather than replication.
-pub fn is_request_message(message: &Message) -> bool {
+pub(crate) fn is_request_message(message: &Message) -> bool {
     matches!(
         message,
         Message::Custom(Custom::Forward { .. })

@@ -30,7 +30,7 @@ use crate::wal::model::{Model, receipt};
 
 /// The state that survives a restart.
 #[derive(Clone)]
-pub struct Disk {
+pub(crate) struct Disk {
     log: Model,
     /// The last entry persisted in the backend.
     stored: LogId,
@@ -43,7 +43,7 @@ enum Work {
 }
 
 /// A process, and its disk.
-pub struct Node {
+pub(crate) struct Node {
     pub member: Member,
     pub disk: Disk,
     /// Whether the process has exited after its removal.
@@ -65,13 +65,13 @@ pub struct Node {
 
 impl Disk {
     /// Returns the disk of an initial member.
-    pub fn bootstrapped(checker: &Checker) -> Self {
+    pub(crate) fn bootstrapped(checker: &Checker) -> Self {
         let log = Model { entries: vec![checker.bootstrap_entry()], ..Model::bootstrapped() };
         Self { log, stored: LogId::default() }
     }
 
     /// Returns the disk of a spare machine.
-    pub fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         let log =
             Model { hard: HardState::default(), entries: Vec::new(), ..Model::bootstrapped() };
         Self { log, stored: LogId::default() }
@@ -80,7 +80,7 @@ impl Disk {
 
 impl Node {
     /// Starts the member, and submits the request that completes when it has caught up.
-    pub fn start(config: Config, mut disk: Disk, checker: &mut Checker) -> Self {
+    pub(crate) fn start(config: Config, mut disk: Disk, checker: &mut Checker) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index {
             disk.stored = base;
@@ -119,12 +119,12 @@ impl Node {
         node
     }
 
-    pub fn next_id(&mut self) -> RequestId {
+    pub(crate) fn next_id(&mut self) -> RequestId {
         self.last_request.n += 1;
         self.last_request
     }
 
-    pub fn submit(&mut self, id: RequestId, request: Request, checker: &mut Checker) {
+    pub(crate) fn submit(&mut self, id: RequestId, request: Request, checker: &mut Checker) {
         if let Request::Propose(command) = &request {
             narrate!(
                 "request {id}: {}",
@@ -137,24 +137,24 @@ impl Node {
         self.member.handle(Input::Request(id, request));
     }
 
-    pub fn receive(&mut self, envelope: Envelope) {
+    pub(crate) fn receive(&mut self, envelope: Envelope) {
         self.contact.received(&envelope);
         self.member.handle(Input::Receive(envelope));
     }
 
     /// Returns whether its own store has applied its removal.
-    pub fn knows_its_removal(&self) -> bool {
+    pub(crate) fn knows_its_removal(&self) -> bool {
         self.store.has_removed(self.last_request.member)
     }
 
     /// Returns its ID if it considers itself the leader.
-    pub fn leads(&self) -> Option<NodeId> {
+    pub(crate) fn leads(&self) -> Option<NodeId> {
         (self.member.view().role == RoleKind::Leader).then_some(self.last_request.member)
     }
 
     /// Delivers the elapsed time after all other inputs, as the server does, and handles the
     /// outputs.
-    pub fn flush(&mut self, wire: &mut Wire, checker: &mut Checker) {
+    pub(crate) fn flush(&mut self, wire: &mut Wire, checker: &mut Checker) {
         let before = std::mem::replace(&mut self.last_tick, checker.now);
         if before < checker.now {
             narrate!("n{} advances to tick {}", self.last_request.member, checker.now.0);
@@ -227,7 +227,7 @@ impl Node {
                 self.work.extend(entries.into_iter().map(Work::Apply));
             }
             raft::Output::Snapshot(SnapshotTask::Install(snapshot)) => {
-                self.work.push_back(Work::Install(snapshot))
+                self.work.push_back(Work::Install(snapshot));
             }
             raft::Output::Snapshot(task) => self.snapshot_tasks.push(task),
         }
@@ -256,7 +256,7 @@ impl Node {
     }
 
     /// Persists the oldest writes, with a single receipt.
-    pub fn sync(&mut self, limit: usize, checker: &mut Checker) {
+    pub(crate) fn sync(&mut self, limit: usize, checker: &mut Checker) {
         let writes = self.writes.drain(..limit.min(self.writes.len()));
         if let Some(last) = writes.inspect(|write| self.disk.log.apply(write)).last() {
             narrate!(
@@ -269,7 +269,7 @@ impl Node {
         }
     }
 
-    pub fn apply(&mut self, limit: usize, checker: &mut Checker) {
+    pub(crate) fn apply(&mut self, limit: usize, checker: &mut Checker) {
         for work in self.work.drain(..limit.min(self.work.len())) {
             let input = match work {
                 Work::Apply(entry) => {
@@ -293,7 +293,7 @@ impl Node {
     }
 
     /// Syncs the backend.
-    pub fn store(&mut self) {
+    pub(crate) fn store(&mut self) {
         let pending_install = self.pending_install.take();
         self.disk.stored = pending_install.unwrap_or(self.store.applied());
         self.member.handle(
@@ -302,7 +302,7 @@ impl Node {
     }
 
     /// Runs all snapshot tasks. Each snapshot has one chunk.
-    pub fn run_snapshot_tasks(&mut self, checker: &Checker) {
+    pub(crate) fn run_snapshot_tasks(&mut self, checker: &Checker) {
         for task in self.snapshot_tasks.drain(..) {
             let input = match task {
                 SnapshotTask::Read { id: outgoing, offset, .. } => {
@@ -324,7 +324,7 @@ impl Node {
     }
 
     /// Returns whether any queue has work. The apply queue is ignored unless `applies` is set.
-    pub fn has_work(&self, applies: bool) -> bool {
+    pub(crate) fn has_work(&self, applies: bool) -> bool {
         let is_idle = self.writes.is_empty()
             && self.snapshot_tasks.is_empty()
             && (self.work.is_empty() || !applies);
@@ -332,7 +332,7 @@ impl Node {
     }
 
     /// Returns whether it has applied the leader's whole log, and has nothing in progress.
-    pub fn is_settled_with(&self, leader: &Self) -> bool {
+    pub(crate) fn is_settled_with(&self, leader: &Self) -> bool {
         let (own, leader) = (self.member.view(), leader.member.view());
         (own.term, own.leader, self.store.applied()) == (leader.term, leader.leader, leader.last)
             && self.member.in_flight().next().is_none()

@@ -20,14 +20,14 @@ use super::{IDENTITY, OWN};
 const LISTENING: State = State::Listening(50);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum State {
+pub(crate) enum State {
     Joining,
     Listening(u64),
     Admitted,
     Rejected(RejectReason),
 }
 
-pub struct Model<'a> {
+pub(crate) struct Model<'a> {
     pub state: State,
     pub lineage: Lineage,
     pub has_joined: bool,
@@ -41,7 +41,7 @@ pub struct Model<'a> {
 }
 
 impl<'a> Model<'a> {
-    pub fn new(startup: &'a Outcome, started: &Started, lineage: Lineage) -> Self {
+    pub(crate) fn new(startup: &'a Outcome, started: &Started, lineage: Lineage) -> Self {
         let peers = startup.members.keys().copied().filter(|id| *id != OWN).collect();
         let state = match (&startup.former_voters, startup.has_joined) {
             (Some(_), _) => LISTENING,
@@ -63,12 +63,12 @@ impl<'a> Model<'a> {
     }
 
     /// Whether a restart would have to ask the peers again, so that no rejection is recorded.
-    pub fn is_disposable(&self) -> bool {
+    pub(crate) fn is_disposable(&self) -> bool {
         !self.has_joined && self.startup.former_voters.is_none()
     }
 
     /// Its side of a handshake with `peer`.
-    pub fn side(&self, peer: NodeId) -> Side {
+    pub(crate) fn side(&self, peer: NodeId) -> Side {
         let record = self.records.get(&peer).cloned();
         let connected = self.observations.get(&peer).and_then(Observations::connected);
         let saw_removal = self.store.has_removed(peer);
@@ -89,7 +89,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the peers to send a join request to.
-    pub fn step(&mut self, input: &Input) -> Vec<NodeId> {
+    pub(crate) fn step(&mut self, input: &Input) -> Vec<NodeId> {
         let (recipients, verdict) = match (&mut self.state, input) {
             (State::Joining, _) => (self.joining.step(input), self.joining.verdict()),
             (State::Listening(left), Input::Tick(ticks)) => {
@@ -107,7 +107,7 @@ impl<'a> Model<'a> {
     }
 
     /// A stale directory is rejected at once, even beside a running process.
-    pub fn join_request(
+    pub(crate) fn join_request(
         &mut self,
         theirs: &Side,
         has_promised: bool,
@@ -124,14 +124,14 @@ impl<'a> Model<'a> {
     }
 
     /// Only the identity file can contradict a peer that has accepted a join request.
-    pub fn join_response(&mut self, theirs: &Side) -> Result<(), RejectReason> {
+    pub(crate) fn join_response(&mut self, theirs: &Side) -> Result<(), RejectReason> {
         let ours = Side { saw_publish: false, saw_removal: false, ..self.side(theirs.id) };
         ours.refusal(theirs).map_or(Ok(()), Err)?;
         self.records.insert(theirs.id, ours.updated_record(theirs, false));
         Ok(())
     }
 
-    pub fn screen_hello(&mut self, theirs: &Side, to: Identity) -> Result<(), Deferral> {
+    pub(crate) fn screen_hello(&mut self, theirs: &Side, to: Identity) -> Result<(), Deferral> {
         if to.cluster != IDENTITY.cluster {
             return Ok(());
         }
@@ -150,7 +150,7 @@ impl<'a> Model<'a> {
         Err(deferral)
     }
 
-    pub fn hello(&mut self, theirs: &Side, to: Identity) -> Result<(), HandshakeError> {
+    pub(crate) fn hello(&mut self, theirs: &Side, to: Identity) -> Result<(), HandshakeError> {
         let ours = self.side(theirs.id);
         // A stale sole voter may have an outdated member ID or, while it is empty, cluster ID.
         let is_empty = !self.has_joined && !self.startup.has_data();

@@ -10,7 +10,7 @@ use crate::store::harness::{Disk as Rows, load};
 use crate::wal::disk::Disk;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Health {
+pub(crate) enum Health {
     #[default]
     Intact,
     Corrupted,
@@ -19,13 +19,13 @@ pub enum Health {
 
 /// The contents of a backend or a snapshot.
 #[derive(Clone, Default)]
-pub struct Contents {
+pub(crate) struct Contents {
     pub rows: Rows,
     pub health: Health,
 }
 
 #[derive(Clone, Default)]
-pub struct DataDirectory {
+pub(crate) struct DataDirectory {
     pub member: Disk,
     pub wal: Disk,
     pub snapshots: Disk,
@@ -37,7 +37,7 @@ pub struct DataDirectory {
 }
 
 impl Contents {
-    pub fn load(&self) -> Result<Store, BackendError> {
+    pub(crate) fn load(&self) -> Result<Store, BackendError> {
         match self.health {
             Health::Intact => Ok(load(&self.rows).unwrap()),
             Health::Corrupted => Err(BackendError::Corrupt("a wrong checksum".into())),
@@ -47,7 +47,7 @@ impl Contents {
 }
 
 impl DataDirectory {
-    pub fn execute(&mut self, operation: &Operation) {
+    pub(crate) fn execute(&mut self, operation: &Operation) {
         match operation {
             Operation::Wal(op) | Operation::File(Area::Wal, op) => self.wal.run(op),
             Operation::File(Area::Member, op) => self.member.run(op),
@@ -76,7 +76,7 @@ impl DataDirectory {
         }
     }
 
-    pub fn lose_power(&mut self, random: &mut Random) {
+    pub(crate) fn lose_power(&mut self, random: &mut Random) {
         for disk in [&mut self.member, &mut self.wal, &mut self.snapshots] {
             disk.lose_power(random);
         }

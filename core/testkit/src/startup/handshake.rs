@@ -15,7 +15,7 @@ use super::lineage::Lineage;
 
 /// What one member has recorded about another.
 #[derive(Clone, Debug)]
-pub struct Record {
+pub(crate) struct Record {
     pub lineage: Lineage,
     /// Whether it was recorded before the first election.
     pub is_initial: bool,
@@ -23,7 +23,7 @@ pub struct Record {
 }
 
 #[derive(Debug)]
-pub struct Side {
+pub(crate) struct Side {
     pub id: NodeId,
     pub lineage: Lineage,
     pub has_joined: bool,
@@ -41,7 +41,7 @@ pub struct Side {
 
 /// The priority of an objection, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Priority {
+pub(crate) enum Priority {
     /// The other side was removed, or its directory was replaced.
     Ordinary,
     /// The other side runs on an outdated copy of its directory.
@@ -51,26 +51,31 @@ pub enum Priority {
 }
 
 impl Side {
-    pub fn introduce(&self) -> Introduction {
+    pub(crate) fn introduce(&self) -> Introduction {
         self.lineage.introduce(self.id, self.has_joined)
     }
 
-    pub fn hello(&self, to: Identity) -> Hello {
-        let mut evidence = Evidence::default();
-        evidence.known = self.record.as_ref().map(|it| Known {
-            start: it.lineage.start(),
-            founder: it.is_initial,
-            joined: it.has_joined,
-        });
-        evidence.connected = self.is_connected;
-        (evidence.published, evidence.removed) = (self.saw_publish, self.saw_removal);
-        (evidence.sole_voter, evidence.listening) = (self.is_sole_voter, self.is_listening);
-        (evidence.voters, evidence.cut_off) = (self.voters.clone(), self.cut_off.clone());
+    pub(crate) fn hello(&self, to: Identity) -> Hello {
+        let evidence = Evidence {
+            known: self.record.as_ref().map(|it| Known {
+                start: it.lineage.start(),
+                founder: it.is_initial,
+                joined: it.has_joined,
+            }),
+            connected: self.is_connected,
+            published: self.saw_publish,
+            removed: self.saw_removal,
+            sole_voter: self.is_sole_voter,
+            listening: self.is_listening,
+            voters: self.voters.clone(),
+            cut_off: self.cut_off.clone(),
+            ..Evidence::default()
+        };
         Hello::new(to, self.introduce(), evidence)
     }
 
     /// Why the identity file and the keyspace of this side show that `other` is stale.
-    pub fn refusal(&self, other: &Self) -> Option<RejectReason> {
+    pub(crate) fn refusal(&self, other: &Self) -> Option<RejectReason> {
         if self.saw_removal {
             return Some(RejectReason::Removed);
         }
@@ -85,7 +90,7 @@ impl Side {
         }
     }
 
-    pub fn objection(&self, other: &Self) -> Option<(Priority, RejectReason)> {
+    pub(crate) fn objection(&self, other: &Self) -> Option<(Priority, RejectReason)> {
         if !self.has_joined {
             return None;
         }
@@ -105,18 +110,18 @@ impl Side {
     }
 
     /// Whether it is a voter, although `other` believes itself the only one.
-    pub fn is_forgotten_voter(&self, other: &Self) -> bool {
+    pub(crate) fn is_forgotten_voter(&self, other: &Self) -> bool {
         other.is_sole_voter && self.voters.contains(&self.id) && !other.has_forced_out(self)
     }
 
     /// Whether its record, if any, names the directory that `other` has.
-    pub fn knows_directory(&self, other: &Self) -> Option<bool> {
+    pub(crate) fn knows_directory(&self, other: &Self) -> Option<bool> {
         self.record.as_ref().map(|it| it.lineage.directory == other.lineage.directory)
     }
 
     /// Its record after it has accepted `other`. `has_promised` is whether this side has ever voted
     /// or followed a leader; a peer first seen after that is not recorded as an initial member.
-    pub fn updated_record(&self, other: &Self, has_promised: bool) -> Record {
+    pub(crate) fn updated_record(&self, other: &Self, has_promised: bool) -> Record {
         let (is_initial, had_joined) = match &self.record {
             None => (!has_promised, false),
             Some(it) if self.knows_directory(other) == Some(true) => (it.is_initial, it.has_joined),

@@ -18,11 +18,11 @@ use crate::faults::one_in;
 use crate::narration::brief;
 use crate::store::harness::{self, pick};
 
-pub const LENGTH: usize = 8;
+pub(crate) const LENGTH: usize = 8;
 /// Member IDs go from 1 to this.
-pub const MAX_ID: u64 = 5;
+pub(crate) const MAX_ID: u64 = 5;
 
-pub struct History {
+pub(crate) struct History {
     pub entries: Vec<Entry>,
     /// The keyspace at each applied index.
     pub stores: Vec<Store>,
@@ -31,7 +31,7 @@ pub struct History {
 }
 
 impl History {
-    pub fn draw(random: &mut Random) -> Self {
+    pub(crate) fn draw(random: &mut Random) -> Self {
         let (mut store, mut rows) = (Store::new(), harness::Disk::new());
         let mut history =
             Self { entries: Vec::new(), stores: vec![store.clone()], rows: vec![rows.clone()] };
@@ -48,22 +48,22 @@ impl History {
         history
     }
 
-    pub fn narrate(&self) {
+    pub(crate) fn narrate(&self) {
         for index in 1..=LENGTH {
             narrate!("entry {index}: {}", brief(&self.action(index)));
         }
     }
 
-    pub fn lists_own(&self, index: usize) -> bool {
+    pub(crate) fn lists_own(&self, index: usize) -> bool {
         self.stores[index].members().iter().any(|member| member.id == OWN.0)
     }
 
     /// Whether the member under test appended this entry to force a new cluster.
-    pub fn is_own_force(&self, index: usize) -> bool {
+    pub(crate) fn is_own_force(&self, index: usize) -> bool {
         index > 1 && matches!(self.action(index), Action::Configuration(_)) && self.lists_own(index)
     }
 
-    pub fn changes_membership(&self, index: usize) -> bool {
+    pub(crate) fn changes_membership(&self, index: usize) -> bool {
         !matches!(self.action(index), Action::Put(_) | Action::Publish(_))
     }
 
@@ -73,7 +73,7 @@ impl History {
 }
 
 /// Generates an entry that can follow those in `store`.
-pub fn next_entry(store: &Store, random: &mut Random) -> Entry {
+pub(crate) fn next_entry(store: &Store, random: &mut Random) -> Entry {
     let index = store.applied().index.0 + 1;
     if index == 1 {
         let initial =
@@ -118,15 +118,15 @@ fn draw_voters(store: &Store, random: &mut Random) -> Voters {
     Voters { voters, outgoing: outgoing.map(|id| id.0).collect() }
 }
 
-pub fn member(id: u64) -> Member {
+pub(crate) fn member(id: u64) -> Member {
     Member { id, peer_ur_ls: vec![format!("url{id}")], ..Member::default() }
 }
 
-pub fn ids(members: &[Member]) -> BTreeSet<NodeId> {
+pub(crate) fn ids(members: &[Member]) -> BTreeSet<NodeId> {
     members.iter().map(|member| NodeId(member.id)).collect()
 }
 
 /// A random set of member IDs, each included with a chance of one in `odds`.
-pub fn draw_ids(random: &mut Random, odds: u64) -> BTreeSet<NodeId> {
+pub(crate) fn draw_ids(random: &mut Random, odds: u64) -> BTreeSet<NodeId> {
     (1..=MAX_ID).filter(|_| one_in(random, odds)).map(NodeId).collect()
 }

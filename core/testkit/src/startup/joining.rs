@@ -15,7 +15,7 @@ use crate::store::harness::pick;
 const RETRY_TICKS: u64 = 20;
 const TIMEOUT_TICKS: u64 = 200;
 
-pub struct Joining {
+pub(crate) struct Joining {
     peers: BTreeMap<NodeId, Peer>,
     /// Whether it was added to a running cluster, and so is not yet a voter.
     was_added: bool,
@@ -33,11 +33,11 @@ struct Peer {
 }
 
 impl Joining {
-    pub fn new(peers: &BTreeSet<NodeId>, was_added: bool) -> Self {
+    pub(crate) fn new(peers: &BTreeSet<NodeId>, was_added: bool) -> Self {
         Self { peers: peers.iter().map(|id| (*id, Peer::default())).collect(), was_added, now: 0 }
     }
 
-    pub fn draw_input(&self, random: &mut Random) -> Input {
+    pub(crate) fn draw_input(&self, random: &mut Random) -> Input {
         let peer = NodeId(2 + random.below(MAX_ID - 1));
         let certain = [RejectReason::Replaced, RejectReason::Copy, RejectReason::Removed];
         let refused = JoinReply::Refused(mostly(random, RejectReason::Seen, 4, &certain));
@@ -57,7 +57,7 @@ impl Joining {
     }
 
     /// Returns the peers to send a request to.
-    pub fn step(&mut self, input: &Input) -> Vec<NodeId> {
+    pub(crate) fn step(&mut self, input: &Input) -> Vec<NodeId> {
         match input {
             Input::Tick(ticks) => return self.tick(*ticks),
             Input::Answered(id, reply) => self.complete(*id, Some(*reply)),
@@ -70,7 +70,7 @@ impl Joining {
         Vec::new()
     }
 
-    pub fn verdict(&self) -> Option<Verdict> {
+    pub(crate) fn verdict(&self) -> Option<Verdict> {
         let voters = self.peers.len() + usize::from(!self.was_added);
         let is_majority = |count: usize| 2 * count > voters;
         let (mut replies, mut running, mut initial, mut refusing) = (0, 0, 0, 0);

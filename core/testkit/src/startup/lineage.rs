@@ -13,7 +13,7 @@ use crate::wal::disk::Disk;
 const REMEMBERED: usize = 32;
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Lineage {
+pub(crate) struct Lineage {
     pub directory: Incarnation,
     /// A random token for each start.
     starts: Vec<u64>,
@@ -22,13 +22,13 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    pub fn new(random: &mut Random) -> Self {
+    pub(crate) fn new(random: &mut Random) -> Self {
         Self { directory: Incarnation(token(random)), starts: Vec::new(), remembered: REMEMBERED }
             .restarted(random)
     }
 
     /// A restart, an older copy that was started, or an emptied directory.
-    pub fn successor(&self, random: &mut Random) -> Self {
+    pub(crate) fn successor(&self, random: &mut Random) -> Self {
         match random.below(4) {
             0 => Self::new(random),
             1 => self.prefix(random.below(self.starts.len() as u64)).restarted(random),
@@ -37,34 +37,34 @@ impl Lineage {
     }
 
     /// The same start, in a release that did not record earlier ones.
-    pub fn without_history(self) -> Self {
+    pub(crate) fn without_history(self) -> Self {
         Self { remembered: 0, ..self }
     }
 
     /// This start or an earlier one.
-    pub fn ancestor(&self, random: &mut Random) -> Self {
+    pub(crate) fn ancestor(&self, random: &mut Random) -> Self {
         self.prefix(1 + random.below(self.starts.len() as u64))
     }
 
     /// Whether it provably lacks the latest start of `known`, on the same directory.
-    pub fn has_forked_from(&self, known: &Self) -> bool {
+    pub(crate) fn has_forked_from(&self, known: &Self) -> bool {
         !self.starts.starts_with(&known.starts)
             && self.starts.len() <= known.starts.len() + self.remembered
     }
 
-    pub fn start(&self) -> Start {
+    pub(crate) fn start(&self) -> Start {
         let (number, token) = (self.starts.len() as u64, *self.starts.last().unwrap());
         Start { directory: self.directory, number, token }
     }
 
-    pub fn introduce(&self, member: NodeId, joined: bool) -> Introduction {
+    pub(crate) fn introduce(&self, member: NodeId, joined: bool) -> Introduction {
         let mut tokens = self.starts.iter().rev().skip(1).take(self.remembered);
         let earlier = Earlier([(); REMEMBERED].map(|()| tokens.next().map_or(0, |it| *it)));
         Introduction { member, start: self.start(), earlier, joined }
     }
 
     /// Lets the core count the same starts, and write and read the identity file.
-    pub fn record(&self, joined: bool, disk: &mut Disk) -> Roster {
+    pub(crate) fn record(&self, joined: bool, disk: &mut Disk) -> Roster {
         let start =
             |roster, token: &u64| Roster::start(roster, Some(joined), self.directory, *token).ok();
         disk.run_all(&self.starts.iter().fold(None, start).unwrap().save());

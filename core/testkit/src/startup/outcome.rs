@@ -19,7 +19,7 @@ use crate::wal::disk::Disk;
 type Check = Result<(), &'static str>;
 
 #[derive(Default)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub error: Option<&'static str>,
     /// The names of the notices and searches, in order.
     pub events: Vec<&'static str>,
@@ -41,7 +41,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    pub fn predict(scenario: &Scenario, history: &History, wal: &Disk) -> Self {
+    pub(crate) fn predict(scenario: &Scenario, history: &History, wal: &Disk) -> Self {
         let mut outcome = Self { applied: scenario.applied, ..Self::default() };
         outcome.cut_off.extend(scenario.cut_off);
         outcome.error = outcome.start(scenario, history, wal).err();
@@ -49,7 +49,7 @@ impl Outcome {
     }
 
     /// Whether the WAL has, or once had, more than the bootstrap entry.
-    pub fn has_data(&self) -> bool {
+    pub(crate) fn has_data(&self) -> bool {
         self.base > 0 || self.last > 1
     }
 
@@ -248,6 +248,6 @@ fn peers(history: &History, index: usize) -> BTreeSet<NodeId> {
     &ids(history.stores[index].members()) - &[OWN].into()
 }
 
-pub fn urls(members: &[Member]) -> BTreeMap<NodeId, String> {
+pub(crate) fn urls(members: &[Member]) -> BTreeMap<NodeId, String> {
     members.iter().map(|it| (NodeId(it.id), it.peer_ur_ls.concat())).collect()
 }

@@ -76,7 +76,7 @@ pub(super) fn prepare(
 }
 
 impl Startup {
-    pub fn run(scenario: &Scenario, history: &History, mut dir: DataDirectory) -> Self {
+    pub(crate) fn run(scenario: &Scenario, history: &History, mut dir: DataDirectory) -> Self {
         narrate!("member {OWN} starts");
         dir.is_backend_open = false;
         let mut planner = Planner::new(scenario.options, Incarnation(NEW_DIRECTORY), TOKEN);

@@ -17,7 +17,7 @@ const MAX_DEFERRED: usize = 8;
 
 /// What a member has observed of one peer.
 #[derive(Default)]
-pub struct Observations {
+pub(crate) struct Observations {
     connections: BTreeMap<ConnectionId, Start>,
     /// The last process that responded at a peer URL, and the failed dials since then.
     responder: Option<Start>,
@@ -39,7 +39,7 @@ struct Deferred {
 
 impl Observations {
     /// Reports a random event of `process` to `real`, and checks the result.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         real: &mut PeerProcesses,
         peer: NodeId,
@@ -96,12 +96,16 @@ impl Observations {
         expect_eq!(real.connected(peer), self.connected(), "the connected process of {peer}");
     }
 
-    pub fn connected(&self) -> Option<Start> {
+    pub(crate) fn connected(&self) -> Option<Start> {
         self.connections.values().next().copied().filter(|_| self.silence < TIMEOUT_TICKS)
     }
 
     /// A process other than the `recorded` one waits while a rival may be running.
-    pub fn screen(&mut self, from: &Introduction, recorded: Option<Start>) -> Result<(), Deferral> {
+    pub(crate) fn screen(
+        &mut self,
+        from: &Introduction,
+        recorded: Option<Start>,
+    ) -> Result<(), Deferral> {
         let deferred = self.deferred.remove(&from.start.token).unwrap_or_default();
         let directory = recorded.unwrap_or(from.start).directory;
         let is_rival = |it: Start| it != from.start && it.directory == directory;
@@ -118,7 +122,7 @@ impl Observations {
         Err(if deferred.is_duplicate { Deferral::Duplicate } else { Deferral::Probing })
     }
 
-    pub fn probe(&mut self, real: &mut PeerProcesses, peer: NodeId) {
+    pub(crate) fn probe(&mut self, real: &mut PeerProcesses, peer: NodeId) {
         self.stamp += 1;
         narrate!("probe {} may be sent to member {peer}", self.stamp);
         let mut probed = Vec::new();
@@ -129,7 +133,7 @@ impl Observations {
         expect_eq!(real.take_probes(peer, self.stamp), probed, "the connections to probe");
     }
 
-    pub fn echo(&mut self, real: &mut PeerProcesses, peer: NodeId, stamp: u64) {
+    pub(crate) fn echo(&mut self, real: &mut PeerProcesses, peer: NodeId, stamp: u64) {
         narrate!("member {peer} responds to probe {stamp}");
         let mut reveals = false;
         for it in self.deferred.values_mut().filter(|it| !it.is_duplicate) {

@@ -18,10 +18,10 @@ use crate::store::harness::pick;
 use crate::wal::disk::Disk;
 
 /// The incarnation and the number of starts in an existing identity file.
-pub const RECORDED: (u64, u64) = (0xd1, 0x1f);
+pub(crate) const RECORDED: (u64, u64) = (0xd1, 0x1f);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WalState {
+pub(crate) enum WalState {
     Intact,
     Missing,
     Torn,
@@ -32,7 +32,7 @@ pub enum WalState {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum IdentityFile {
+pub(crate) enum IdentityFile {
     Missing,
     NotJoined,
     /// One peer has accepted its join request.
@@ -44,10 +44,10 @@ pub enum IdentityFile {
 }
 
 /// The cluster and the random number in the name of an owner marker.
-pub type Owner = Option<(ClusterId, u64)>;
+pub(crate) type Owner = Option<(ClusterId, u64)>;
 
 #[derive(Debug)]
-pub struct Scenario {
+pub(crate) struct Scenario {
     pub wal: WalState,
     /// The WAL has the entries after `base`, up to `last`.
     pub base: usize,
@@ -70,18 +70,18 @@ pub struct Scenario {
 }
 
 /// What the peers in `--initial-cluster` report.
-pub fn running_cluster() -> RunningCluster {
+pub(crate) fn running_cluster() -> RunningCluster {
     let voters = [2, 3, 4].map(NodeId).into();
     RunningCluster::new(IDENTITY.cluster, (1..=5).map(member).collect(), voters)
 }
 
 /// Returns `usual` or, with a chance of one in `odds`, any of the `others`.
-pub fn mostly<T: Copy>(random: &mut Random, usual: T, odds: u64, others: &[T]) -> T {
+pub(crate) fn mostly<T: Copy>(random: &mut Random, usual: T, odds: u64, others: &[T]) -> T {
     if one_in(random, odds) { *pick(random, others) } else { usual }
 }
 
 impl Scenario {
-    pub fn draw(history: &History, random: &mut Random) -> Self {
+    pub(crate) fn draw(history: &History, random: &mut Random) -> Self {
         use IdentityFile as File;
         use WalState::{Corrupted, Forked, Intact, Missing, StrayFile, Torn};
         let faults = [Missing, Missing, Torn, Corrupted, Corrupted, Corrupted, Forked, StrayFile];
@@ -122,7 +122,7 @@ impl Scenario {
         }
     }
 
-    pub fn build(&self, history: &History, random: &mut Random) -> DataDirectory {
+    pub(crate) fn build(&self, history: &History, random: &mut Random) -> DataDirectory {
         let contents =
             |index: usize, health| Contents { rows: history.rows[index].clone(), health };
         let mut dir = DataDirectory::default();
@@ -208,7 +208,7 @@ impl Scenario {
     }
 }
 
-pub fn owner_marker((cluster, number): (ClusterId, u64)) -> String {
+pub(crate) fn owner_marker((cluster, number): (ClusterId, u64)) -> String {
     format!("cluster-{cluster}-{number:x}")
 }
 

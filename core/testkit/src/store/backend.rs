@@ -18,12 +18,10 @@ pub struct DiskCopy {
     pub reads: AtomicUsize,
     /// How many records were read.
     pub records: AtomicUsize,
-    #[doc(hidden)]
     pub spilled: MemorySpill,
 }
 
 /// A spill file in memory.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct MemorySpill(Mutex<BTreeMap<Revision, Bytes>>);
 

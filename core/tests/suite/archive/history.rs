@@ -14,7 +14,7 @@ use quorate_testkit::store::harness::{configuration, entry, put};
 use super::restore::{forks, needs_choice};
 use super::{Bucket, IDENTITY, Member, config, tiny_objects};
 
-pub fn config_of(member: u64) -> Config {
+pub(crate) fn config_of(member: u64) -> Config {
     Config::new(Identity { member: NodeId(member), ..IDENTITY }, "", "")
 }
 

@@ -10,11 +10,11 @@ use quorate_testkit::store::harness::configuration;
 
 use super::{Bucket, IDENTITY, Member, config, tiny_objects};
 
-pub fn forks(bucket: &mut Bucket) -> usize {
+pub(crate) fn forks(bucket: &mut Bucket) -> usize {
     Restorer::new(bucket.catalog(), bucket).forks().unwrap().len()
 }
 
-pub fn needs_choice(bucket: &mut Bucket, target: Target) -> bool {
+pub(crate) fn needs_choice(bucket: &mut Bucket, target: Target) -> bool {
     bucket.revision(target).is_err_and(|error| error.contains("choose one with --generation"))
 }
 

@@ -21,7 +21,7 @@ const CLUSTER: ClusterId = ClusterId(1);
 const POSITION: &[u8] = b"a";
 
 /// Returns a store with rows of all kinds.
-pub fn filled() -> Node {
+pub(crate) fn filled() -> Node {
     let mut node = Node::new();
     node.run(configuration(&[1, 2, 3]));
     node.run(publish(2, "two"));
@@ -53,7 +53,7 @@ pub fn filled() -> Node {
 }
 
 /// Returns three such stores: uncompacted, partly compacted, and fully compacted with auth enabled.
-pub fn stores() -> Vec<Node> {
+pub(crate) fn stores() -> Vec<Node> {
     let all = [(0, false), (1, false), (100, true)].map(|(swept, enables_auth)| {
         let mut node = filled();
         if swept > 0 {
@@ -123,7 +123,7 @@ fn fuzz_rows() {
 }
 
 /// Reads, snapshots and modifies a store that was loaded from fuzzed rows.
-pub fn exercise(mut store: Store) {
+pub(crate) fn exercise(mut store: Store) {
     read(&store, &all()).unwrap();
     let sent = parts(&store);
     let mut reader = Reader::new(CLUSTER, Loader::new());

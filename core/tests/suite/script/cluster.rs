@@ -15,7 +15,7 @@ use super::node::Node;
 use super::{Words, number, with_names};
 
 #[derive(Default)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     nodes: BTreeMap<NodeId, Node>,
     wire: Vec<Envelope>,
     /// Delayed messages.
@@ -29,13 +29,13 @@ pub struct Cluster {
 
 impl Cluster {
     /// Returns the output since the last call.
-    pub fn report(&mut self) -> String {
+    pub(crate) fn report(&mut self) -> String {
         let lines = take(&mut self.lines);
         if lines.is_empty() { "(nothing)".to_string() } else { lines.join("\n") }
     }
 
     /// Runs one command.
-    pub fn run(&mut self, command: &str) -> Result<(), String> {
+    pub(crate) fn run(&mut self, command: &str) -> Result<(), String> {
         let mut words = Words::of(command);
         match words.next()? {
             "quietly" => {

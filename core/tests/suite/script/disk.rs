@@ -11,19 +11,19 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::wal::{self, Damage, FileOp, Found, Layout, ReadDisk, Recovered, SECTOR};
 
-pub const LAYOUT: Layout = Layout { segment_size: 1 << 16 };
+pub(crate) const LAYOUT: Layout = Layout { segment_size: 1 << 16 };
 
 /// Files as they are after the last sync.
 #[derive(Default)]
-pub struct Disk(BTreeMap<String, Vec<u8>>);
+pub(crate) struct Disk(BTreeMap<String, Vec<u8>>);
 
 impl Disk {
     /// Returns a file's contents, which are empty if it does not exist.
-    pub fn file(&self, name: &str) -> &[u8] {
+    pub(crate) fn file(&self, name: &str) -> &[u8] {
         self.0.get(name).map_or(&[], Vec::as_slice)
     }
 
-    pub fn execute(&mut self, plan: Vec<FileOp>) {
+    pub(crate) fn execute(&mut self, plan: Vec<FileOp>) {
         for operation in plan {
             match operation {
                 FileOp::Create { name, size, .. } => {
@@ -44,7 +44,7 @@ impl Disk {
 
     /// Simulates a power loss during a plan of writes. Only the `kept` sectors of each write,
     /// numbered from 1, reach the disk.
-    pub fn tear(&mut self, plan: Vec<FileOp>, kept: &[usize]) -> Result<(), String> {
+    pub(crate) fn tear(&mut self, plan: Vec<FileOp>, kept: &[usize]) -> Result<(), String> {
         for operation in plan {
             match operation {
                 FileOp::Write { name, offset, bytes } => {
@@ -71,7 +71,7 @@ impl Disk {
     }
 
     /// Flips a bit in a sector, numbered from 1, of the newest WAL segment.
-    pub fn rot(&mut self, sector: usize) -> Result<(), String> {
+    pub(crate) fn rot(&mut self, sector: usize) -> Result<(), String> {
         let newest = self.0.values_mut().next_back();
         let middle = sector.checked_sub(1).map(|sectors| sectors * SECTOR + SECTOR / 2);
         let byte = newest.zip(middle).and_then(|(file, middle)| file.get_mut(middle));
@@ -80,7 +80,7 @@ impl Disk {
     }
 
     /// Recovers the WAL, as a restart would.
-    pub fn recover(&self) -> Result<Recovered, Damage> {
+    pub(crate) fn recover(&self) -> Result<Recovered, Damage> {
         match wal::recover(self, LAYOUT)? {
             Found::Log(recovered) => Ok(recovered),
             Found::Nothing => panic!("the log is gone"),

@@ -33,7 +33,7 @@ const SEPARATOR: &str = "----";
 const FIRST_NODE: u64 = 0xa0;
 
 /// Runs a trace. Returns the regenerated file, or the failing line number and the error.
-pub fn replay(text: &str) -> Result<String, (usize, String)> {
+pub(crate) fn replay(text: &str) -> Result<String, (usize, String)> {
     let line_number = Cell::new(0);
     let outcome = catch_unwind(AssertUnwindSafe(|| transcribe(text, &line_number)));
     let outcome =

@@ -40,7 +40,7 @@ use super::{Words, number};
 const WAIT_LIMITS: WaitLimits = WaitLimits { calls: 1000, bytes: 1 << 30 };
 
 /// A member, its disk and its store.
-pub struct Node {
+pub(crate) struct Node {
     /// Output for the transcript.
     pub lines: Vec<String>,
     /// Outgoing messages.
@@ -71,7 +71,7 @@ pub struct Node {
 
 impl Node {
     /// Creates an initial member of a new cluster.
-    pub fn bootstrap(config: Config, voters: &BTreeSet<NodeId>) -> Self {
+    pub(crate) fn bootstrap(config: Config, voters: &BTreeSet<NodeId>) -> Self {
         let member = |id: &NodeId| etcdserverpb::Member { id: id.0, ..Default::default() };
         let command = request::bootstrap_command(voters.iter().map(member).collect());
         let first_entry = Entry { index: Index(1), term: Term(1), command };
@@ -83,7 +83,7 @@ impl Node {
     }
 
     /// Creates an empty member that joins an existing cluster.
-    pub fn join(config: Config) -> Self {
+    pub(crate) fn join(config: Config) -> Self {
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
         let identity = Identity { cluster: config.cluster, member: config.raft.id };
         Wal::create_empty(identity, &mut plan);
@@ -133,7 +133,7 @@ impl Node {
     }
 
     /// Runs one command.
-    pub fn run(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
+    pub(crate) fn run(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
         match verb {
             "given" => self.given(words)?,
             "tick" => (0..words.count(1)?).for_each(|_| self.tick()),
@@ -279,7 +279,7 @@ impl Node {
     }
 
     /// Handles a batch of inputs and their outputs.
-    pub fn handle(&mut self, inputs: impl IntoIterator<Item = Input>) {
+    pub(crate) fn handle(&mut self, inputs: impl IntoIterator<Item = Input>) {
         for input in inputs {
             if !matches!(input, Input::Tick(_)) {
                 self.lines.push(input.to_string()); // Ticks are evident from the command.

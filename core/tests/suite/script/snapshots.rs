@@ -22,7 +22,7 @@ use super::disk::Disk;
 const CHUNK_BYTES: usize = 120;
 
 /// The snapshot state of one member.
-pub struct Snapshots {
+pub(crate) struct Snapshots {
     snapshotter: Snapshotter,
     /// Files as they are after the last sync.
     files: Disk,
@@ -35,7 +35,7 @@ pub struct Snapshots {
 
 impl Snapshots {
     /// Opens the snapshot files of a starting member, and removes incomplete ones.
-    pub fn start(identity: Identity, mut files: Disk) -> Self {
+    pub(crate) fn start(identity: Identity, mut files: Disk) -> Self {
         files.execute(SnapshotFiles::drafts(&files).expect("readable files"));
         let snapshot_files = SnapshotFiles::open(&files).expect("readable files");
         let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, snapshot_files);
@@ -43,17 +43,17 @@ impl Snapshots {
     }
 
     /// Takes the files, which survive a crash.
-    pub fn files(&mut self) -> Disk {
+    pub(crate) fn files(&mut self) -> Disk {
         take(&mut self.files)
     }
 
     /// Queues a snapshot task.
-    pub fn order(&mut self, task: SnapshotTask) {
+    pub(crate) fn order(&mut self, task: SnapshotTask) {
         self.tasks.push(task);
     }
 
     /// Runs the queued tasks, and returns their results.
-    pub fn carry(&mut self, store: &Store) -> Vec<Input> {
+    pub(crate) fn carry(&mut self, store: &Store) -> Vec<Input> {
         take(&mut self.tasks).into_iter().filter_map(|task| self.run_task(task, store)).collect()
     }
 
@@ -81,13 +81,18 @@ impl Snapshots {
     }
 
     /// Returns the store built from a complete snapshot.
-    pub fn take_ready(&mut self, snapshot: LogId) -> Store {
+    pub(crate) fn take_ready(&mut self, snapshot: LogId) -> Store {
         self.snapshotter.take_ready(snapshot)
     }
 }
 
 /// Returns a starting member's store: its backend, or the snapshot that was being installed.
-pub fn open(cluster: ClusterId, files: &Disk, base: LogId, stored: Store) -> Result<Store, String> {
+pub(crate) fn open(
+    cluster: ClusterId,
+    files: &Disk,
+    base: LogId,
+    stored: Store,
+) -> Result<Store, String> {
     let snapshot_files = SnapshotFiles::open(files)?;
     match snapshot_files.decide(base, Some(stored.applied()))? {
         Opening::UseStore => Ok(stored),

@@ -23,10 +23,11 @@ use quorate_core::watch::{
 use super::{Words, number};
 
 /// The commands that this module handles.
-pub const VERBS: [&str; 7] = ["news", "skip", "watch", "unwatch", "progress", "take", "quiet"];
+pub(crate) const VERBS: [&str; 7] =
+    ["news", "skip", "watch", "unwatch", "progress", "take", "quiet"];
 
 /// The hub, with its input and output queues.
-pub struct Watches {
+pub(crate) struct Watches {
     hub: Hub,
     news: Vec<WatchInput>,
     streams: BTreeMap<StreamId, VecDeque<Message>>,
@@ -34,7 +35,7 @@ pub struct Watches {
 }
 
 impl Watches {
-    pub fn new(config: &Config, store: &Store) -> Self {
+    pub(crate) fn new(config: &Config, store: &Store) -> Self {
         let settings = Settings {
             cluster: config.cluster,
             member: config.raft.id,
@@ -59,17 +60,17 @@ impl Watches {
     }
 
     /// Queues applied changes for the next `news` command.
-    pub fn applied(&mut self, changes: Vec<Written>, store: &Store) {
+    pub(crate) fn applied(&mut self, changes: Vec<Written>, store: &Store) {
         self.news.push(WatchInput::published(changes, store));
     }
 
     /// Queues a snapshot installation.
-    pub fn installed(&mut self, store: &Store) {
+    pub(crate) fn installed(&mut self, store: &Store) {
         self.news.push(installed(store));
     }
 
     /// Runs one command, and returns its output.
-    pub fn run(
+    pub(crate) fn run(
         &mut self,
         verb: &str,
         words: &mut Words<'_>,

@@ -27,14 +27,14 @@ use quorate_testkit::store::harness::{
 const GRANT: Action = Action::LeaseGrant(LeaseGrantRequest { id: 1, ttl: 60 });
 const REVOKE: Action = Action::LeaseRevoke(LeaseRevokeRequest { id: 1 });
 
-pub struct Cached {
+pub(crate) struct Cached {
     pub node: Node,
     pub backend: Arc<DiskCopy>,
     pub applier: Applier,
 }
 
 impl Cached {
-    pub fn new(mut node: Node, cache: u64, budget: usize) -> Self {
+    pub(crate) fn new(mut node: Node, cache: u64, budget: usize) -> Self {
         let backend = DiskCopy::of(&mut node.store, 4);
         node.store.limit_cache(cache);
         let mut applier = Applier::new(Values::deferred());
@@ -45,21 +45,21 @@ impl Cached {
     }
 
     /// Returns a store with 1,000 evicted values of 100 bytes, all attached to one lease.
-    pub fn filled() -> Self {
+    pub(crate) fn filled() -> Self {
         Self::new(filled(1000, 100), 0, 10)
     }
 
-    pub fn evict(&mut self) {
+    pub(crate) fn evict(&mut self) {
         self.node.flush();
         self.backend.follow(&self.node.disk, self.node.store.revision());
         while self.node.store.archive(3) == 3 {}
     }
 
-    pub fn reads(&self) -> usize {
+    pub(crate) fn reads(&self) -> usize {
         self.backend.reads.load(Ordering::Relaxed)
     }
 
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
         action: Action,
         mut between_steps: impl FnMut(&mut Self),
@@ -79,7 +79,7 @@ impl Cached {
     }
 }
 
-pub fn filled(keys: usize, len: usize) -> Node {
+pub(crate) fn filled(keys: usize, len: usize) -> Node {
     let mut node = Node::new();
     node.run(GRANT);
     for n in 0..keys {
@@ -89,7 +89,7 @@ pub fn filled(keys: usize, len: usize) -> Node {
     node
 }
 
-pub fn txn(operations: impl IntoIterator<Item = Op>) -> Action {
+pub(crate) fn txn(operations: impl IntoIterator<Item = Op>) -> Action {
     let success = operations.into_iter().map(|it| RequestOp { request: Some(it) }).collect();
     Action::Txn(TxnRequest { success, ..Default::default() })
 }

@@ -24,7 +24,7 @@ use super::cache::{Cached, filled, txn};
 use crate::router::LIMITS;
 
 /// Reads a range as the server does. `reserve` decides on its memory.
-pub fn find(
+pub(crate) fn find(
     store: &mut Store,
     range: &RangeRequest,
     mut reserve: impl FnMut(usize) -> bool,
@@ -51,7 +51,7 @@ pub fn find(
     found
 }
 
-pub fn send(
+pub(crate) fn send(
     store: &mut Store,
     mut message: LazyMessage,
     max: usize,

@@ -233,7 +233,7 @@ fn only_root_moves_leadership() {
                 Next::Consensus => {
                     match route.consensus_request(id, WriteCapacity::ENDLESS, &LIMITS)? {
                         ConsensusRequest::Read => {
-                            route.on_outcome(RequestOutcome::Readable).unwrap()
+                            route.on_outcome(RequestOutcome::Readable).unwrap();
                         }
                         question => return Ok(question),
                     }

@@ -4,7 +4,7 @@ use crc32c::{crc32c, crc32c_append};
 use quorate_core::wal::SECTOR;
 
 /// Recomputes all checksums of a segment, and the chain between its batches.
-pub fn forge(bytes: &mut [u8]) {
+pub(crate) fn forge(bytes: &mut [u8]) {
     let seed = crc32c(&bytes[..508]);
     bytes[508..512].copy_from_slice(&seed.to_le_bytes());
     let (mut chain, mut number) = (seed, [0; 8]);

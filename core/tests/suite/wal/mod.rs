@@ -2,7 +2,7 @@
 
 mod corruption;
 mod crash;
-pub mod forge;
+pub(crate) mod forge;
 mod format;
 mod invalid;
 mod plan;

@@ -26,7 +26,7 @@ const ATTEMPTS: usize = 50;
 ///
 /// # Errors
 /// The system does not allow it.
-pub fn enter_mount_namespace() -> Result<(), String> {
+pub(crate) fn enter_mount_namespace() -> Result<(), String> {
     if env::var_os(IN_NAMESPACE_VAR).is_some() {
         return Ok(());
     }
@@ -54,14 +54,14 @@ pub fn enter_mount_namespace() -> Result<(), String> {
 ///
 /// # Errors
 /// The system does not allow it.
-pub fn create(directory: &Path) -> io::Result<()> {
+pub(crate) fn create(directory: &Path) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
     mount_tmpfs(directory)?;
     free(directory)
 }
 
 /// Unmounts the tmpfs at `directory`, if there is one, discarding its contents.
-pub fn destroy(directory: &Path) {
+pub(crate) fn destroy(directory: &Path) {
     unmount(directory).ok();
 }
 
@@ -69,7 +69,7 @@ pub fn destroy(directory: &Path) {
 ///
 /// # Errors
 /// `directory` is not a tmpfs that can be resized.
-pub fn fill(directory: &Path) -> io::Result<()> {
+pub(crate) fn fill(directory: &Path) -> io::Result<()> {
     let mut last = None;
     for _ in 0..ATTEMPTS {
         let disk = statvfs(directory)?;
@@ -87,6 +87,6 @@ pub fn fill(directory: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// `directory` is not a tmpfs that can be resized.
-pub fn free(directory: &Path) -> io::Result<()> {
+pub(crate) fn free(directory: &Path) -> io::Result<()> {
     resize_tmpfs(directory, SIZE)
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// A corruption, with the information needed to undo it.
 #[derive(Debug)]
-pub enum Corruption {
+pub(crate) enum Corruption {
     /// One bit was inverted.
     Flipped {
         file: PathBuf,
@@ -33,7 +33,7 @@ impl Corruption {
     ///
     /// # Errors
     /// No file has any content, or I/O fails.
-    pub fn flip(data: &Path, random: u64) -> io::Result<Self> {
+    pub(crate) fn flip(data: &Path, random: u64) -> io::Result<Self> {
         let mut files = Vec::new();
         collect(data, &mut files)?;
         files.sort();
@@ -55,7 +55,7 @@ impl Corruption {
     ///
     /// # Errors
     /// It cannot be moved.
-    pub fn replace(data: &Path, replacement: Option<&Path>) -> io::Result<Self> {
+    pub(crate) fn replace(data: &Path, replacement: Option<&Path>) -> io::Result<Self> {
         let aside = data.with_extension("aside");
         fs::rename(data, &aside)?;
         if let Some(other) = replacement {
@@ -65,7 +65,7 @@ impl Corruption {
     }
 
     /// Returns the path of the corrupted file, relative to `data`.
-    pub fn file(&self, data: &Path) -> Option<String> {
+    pub(crate) fn file(&self, data: &Path) -> Option<String> {
         match self {
             Self::Flipped { file, .. } => {
                 Some(file.strip_prefix(data).unwrap_or(file).display().to_string())
@@ -78,7 +78,7 @@ impl Corruption {
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn undo(self) -> io::Result<()> {
+    pub(crate) fn undo(self) -> io::Result<()> {
         match &self {
             Self::Flipped { .. } => self.toggle_bit(),
             Self::Replaced { data, aside } => {
@@ -122,7 +122,7 @@ fn written_len(file: &Path) -> io::Result<u64> {
 ///
 /// # Errors
 /// It is there and cannot be removed.
-pub fn remove(directory: &Path) -> io::Result<()> {
+pub(crate) fn remove(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
@@ -133,7 +133,7 @@ pub fn remove(directory: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// It cannot be read, or the disk is full.
-pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     // Some servers reject a directory that other users can read.
     fs::set_permissions(to, fs::metadata(from)?.permissions())?;

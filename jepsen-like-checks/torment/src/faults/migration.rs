@@ -11,7 +11,7 @@ use crate::random::Random;
 ///
 /// # Errors
 /// A member exited or cannot be started.
-pub async fn migrate(
+pub(crate) async fn migrate(
     cluster: &mut Cluster,
     command: &[String],
     random: &mut Random,

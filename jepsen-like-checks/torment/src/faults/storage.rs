@@ -25,7 +25,7 @@ const NO_QUORUM_WAIT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The cluster misbehaved, or the harness failed.
-pub async fn run(
+pub(crate) async fn run(
     cluster: &mut Cluster,
     fault: StorageFault,
     duration: Duration,

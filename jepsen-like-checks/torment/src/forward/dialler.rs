@@ -15,21 +15,21 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The process group ID of each member, or 0 while it is not running.
 #[derive(Debug)]
-pub struct ProcessGroups(Box<[AtomicU32]>);
+pub(crate) struct ProcessGroups(Box<[AtomicU32]>);
 
 impl ProcessGroups {
     /// Creates the table with all members stopped.
-    pub fn new(members: usize) -> Self {
+    pub(crate) fn new(members: usize) -> Self {
         Self((0..members).map(|_| AtomicU32::new(0)).collect())
     }
 
     /// Records a member's process group, or `None` when it stops.
-    pub fn set(&self, member: usize, group: Option<u32>) {
+    pub(crate) fn set(&self, member: usize, group: Option<u32>) {
         self.0[member].store(group.unwrap_or(0), Ordering::SeqCst);
     }
 
     /// Returns the member that owns the socket with this inode.
-    pub fn owner(&self, inode: &str) -> Option<usize> {
+    pub(crate) fn owner(&self, inode: &str) -> Option<usize> {
         let socket = format!("socket:[{inode}]");
         let groups = || self.0.iter().map(|group| group.load(Ordering::SeqCst));
         // Nearly always the process that leads the group.
@@ -43,7 +43,7 @@ impl ProcessGroups {
 }
 
 /// Returns the inodes of the sockets connected to port `remote`, by local port.
-pub fn sockets_to(remote: u16) -> BTreeMap<u16, String> {
+pub(crate) fn sockets_to(remote: u16) -> BTreeMap<u16, String> {
     let port = |field: Option<&&str>| u16::from_str_radix(field?.rsplit_once(':')?.1, 16).ok();
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).ok());
     let sockets = tables.iter().flatten().flat_map(|table| {

@@ -20,7 +20,7 @@ const BUDGET: usize = 32 << 20;
 const BURST: usize = 24;
 
 /// Runs the workload until the round stops, within the budget.
-pub async fn run(context: LoadContext, mut random: Random) {
+pub(crate) async fn run(context: LoadContext, mut random: Random) {
     let mut client = context.client(random.fork());
     let mut remaining = BUDGET;
     let mut written = 0;

@@ -26,7 +26,7 @@ const TTL: i64 = 2;
 const PAUSE: u64 = 60;
 
 /// Runs the workload until the round stops.
-pub async fn run(context: LoadContext, mut random: Random) {
+pub(crate) async fn run(context: LoadContext, mut random: Random) {
     let mut client = context.client(random.fork());
     while !context.is_stopping() {
         let request = Request::LeaseGrant(LeaseGrantRequest { ttl: TTL, lease: None });

@@ -30,7 +30,7 @@ struct Mixed {
 }
 
 /// Runs the workload until the round stops.
-pub async fn run(context: LoadContext, mut random: Random, compacts: bool) {
+pub(crate) async fn run(context: LoadContext, mut random: Random, compacts: bool) {
     let client = context.client(random.fork());
     let mut this = Mixed { client, random, written: 0, newest: 1, leases: Vec::new(), compacts };
     while !context.is_stopping() {

@@ -49,7 +49,7 @@ struct Call {
 }
 
 /// Runs the workload until the round stops.
-pub async fn run(context: LoadContext, mut random: Random) {
+pub(crate) async fn run(context: LoadContext, mut random: Random) {
     let client = context.client(random.fork());
     let mut this = Contender { context, random, client };
     while !this.context.is_stopping() {

@@ -32,7 +32,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// Runs one watcher until the round stops.
-pub async fn run(context: LoadContext, mut random: Random, index: usize) {
+pub(crate) async fn run(context: LoadContext, mut random: Random, index: usize) {
     let (key, range_end) = RANGES[index % RANGES.len()];
     let id = context.recorder.next_client();
     let mut next = None;
@@ -58,7 +58,7 @@ pub async fn run(context: LoadContext, mut random: Random, index: usize) {
 ///
 /// The other watchers lose events to compaction just when writes time out. Clients therefore compact
 /// only what the journal has received, and it changes members often so that it delays them little.
-pub async fn journal(context: LoadContext, mut random: Random) {
+pub(crate) async fn journal(context: LoadContext, mut random: Random) {
     let id = context.recorder.next_client();
     let advance = |message: &WatchMessage| {
         let received = message.events.last().map(WatchEvent::revision);

@@ -13,7 +13,7 @@ const STEPS: usize = 40;
 
 impl Schedule {
     /// Generates the schedule for a seed, using only these kinds of fault.
-    pub fn generate(seed: u64, kinds: &[Kind]) -> Self {
+    pub(crate) fn generate(seed: u64, kinds: &[Kind]) -> Self {
         assert!(!kinds.is_empty(), "a round without faults shows nothing");
         let mut random = Random::new(seed);
         let members = *random.pick(&[3, 3, 3, 3, 3, 3, 5, 1]);

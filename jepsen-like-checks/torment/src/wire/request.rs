@@ -9,7 +9,7 @@ use super::api::request_op::Request as Inner;
 use super::api::watch_create_request::FilterType;
 
 /// Converts a put.
-pub fn put(source: &history::PutRequest) -> api::PutRequest {
+pub(crate) fn put(source: &history::PutRequest) -> api::PutRequest {
     api::PutRequest {
         key: source.key.to_vec(),
         value: source.value.to_vec(),
@@ -21,7 +21,7 @@ pub fn put(source: &history::PutRequest) -> api::PutRequest {
 }
 
 /// Converts a range request.
-pub fn range(source: &history::RangeRequest) -> api::RangeRequest {
+pub(crate) fn range(source: &history::RangeRequest) -> api::RangeRequest {
     let number = |revision: Option<Revision>| revision.map_or(0, |revision| revision.0);
     api::RangeRequest {
         key: source.key.to_vec(),
@@ -40,7 +40,7 @@ pub fn range(source: &history::RangeRequest) -> api::RangeRequest {
 }
 
 /// Converts a delete.
-pub fn delete(source: &history::DeleteRangeRequest) -> api::DeleteRangeRequest {
+pub(crate) fn delete(source: &history::DeleteRangeRequest) -> api::DeleteRangeRequest {
     api::DeleteRangeRequest {
         key: source.key.to_vec(),
         range_end: source.range_end.to_vec(),
@@ -49,7 +49,7 @@ pub fn delete(source: &history::DeleteRangeRequest) -> api::DeleteRangeRequest {
 }
 
 /// Converts a transaction.
-pub fn txn(source: &history::TxnRequest) -> api::TxnRequest {
+pub(crate) fn txn(source: &history::TxnRequest) -> api::TxnRequest {
     api::TxnRequest {
         compare: source.compare.iter().map(compare).collect(),
         success: source.success.iter().map(operation).collect(),
@@ -58,7 +58,7 @@ pub fn txn(source: &history::TxnRequest) -> api::TxnRequest {
 }
 
 /// Converts a watch create request.
-pub fn watch(source: &history::WatchRequest) -> api::WatchCreateRequest {
+pub(crate) fn watch(source: &history::WatchRequest) -> api::WatchCreateRequest {
     let no_put = source.no_put.then_some(FilterType::Noput);
     let no_delete = source.no_delete.then_some(FilterType::Nodelete);
     api::WatchCreateRequest {

@@ -9,12 +9,12 @@ use super::mvccpb::event::EventType;
 use super::mvccpb::{Event, KeyValue};
 
 /// Returns the revision in a header, or 0 if the header is missing.
-pub fn revision(header: Option<&ResponseHeader>) -> Revision {
+pub(crate) fn revision(header: Option<&ResponseHeader>) -> Revision {
     Revision(header.map_or(0, |header| header.revision))
 }
 
 /// Converts the response to a put.
-pub fn put_response(response: api::PutResponse) -> history::PutResponse {
+pub(crate) fn put_response(response: api::PutResponse) -> history::PutResponse {
     history::PutResponse {
         revision: revision(response.header.as_ref()),
         prev_kv: response.prev_kv.map(key_value),
@@ -22,7 +22,7 @@ pub fn put_response(response: api::PutResponse) -> history::PutResponse {
 }
 
 /// Converts the response to a range request.
-pub fn range_response(response: api::RangeResponse) -> history::RangeResponse {
+pub(crate) fn range_response(response: api::RangeResponse) -> history::RangeResponse {
     history::RangeResponse {
         revision: revision(response.header.as_ref()),
         kvs: response.kvs.into_iter().map(key_value).collect(),
@@ -32,7 +32,7 @@ pub fn range_response(response: api::RangeResponse) -> history::RangeResponse {
 }
 
 /// Converts the response to a delete.
-pub fn delete_response(response: api::DeleteRangeResponse) -> history::DeleteRangeResponse {
+pub(crate) fn delete_response(response: api::DeleteRangeResponse) -> history::DeleteRangeResponse {
     history::DeleteRangeResponse {
         revision: revision(response.header.as_ref()),
         deleted: response.deleted,
@@ -41,7 +41,7 @@ pub fn delete_response(response: api::DeleteRangeResponse) -> history::DeleteRan
 }
 
 /// Converts the response to a transaction.
-pub fn txn_response(response: api::TxnResponse) -> history::TxnResponse {
+pub(crate) fn txn_response(response: api::TxnResponse) -> history::TxnResponse {
     history::TxnResponse {
         revision: revision(response.header.as_ref()),
         succeeded: response.succeeded,
@@ -50,7 +50,9 @@ pub fn txn_response(response: api::TxnResponse) -> history::TxnResponse {
 }
 
 /// Converts the response to a TTL query.
-pub fn time_to_live(response: api::LeaseTimeToLiveResponse) -> history::LeaseTimeToLiveResponse {
+pub(crate) fn time_to_live(
+    response: api::LeaseTimeToLiveResponse,
+) -> history::LeaseTimeToLiveResponse {
     history::LeaseTimeToLiveResponse {
         revision: revision(response.header.as_ref()),
         ttl: response.ttl,
@@ -60,7 +62,7 @@ pub fn time_to_live(response: api::LeaseTimeToLiveResponse) -> history::LeaseTim
 }
 
 /// Converts a watch response that arrived at time `at`.
-pub fn watch_message(response: api::WatchResponse, at: Micros) -> history::WatchMessage {
+pub(crate) fn watch_message(response: api::WatchResponse, at: Micros) -> history::WatchMessage {
     history::WatchMessage {
         at,
         revision: revision(response.header.as_ref()),

@@ -14,7 +14,7 @@ use super::wire::{Connection, frame};
 
 /// The TLS client for connections, and the auth token for requests.
 #[derive(Clone, Default)]
-pub struct Access {
+pub(crate) struct Access {
     tls: Option<SharedClient>,
     /// The auth token, if a user has authenticated.
     pub token: Option<HeaderValue>,
@@ -23,14 +23,18 @@ pub struct Access {
 impl Access {
     /// Enables TLS if `tls` is set. The server's certificate is not verified, which does not affect
     /// the measurement.
-    pub fn new(tls: bool) -> Result<Self, String> {
+    pub(crate) fn new(tls: bool) -> Result<Self, String> {
         let options = || Options { accepts_any_server: true, ..Options::default() };
         let tls = tls.then(|| Client::new(options(), b"h2").map(Arc::new)).transpose()?;
         Ok(Self { tls, token: None })
     }
 
     /// Authenticates as `name:password`.
-    pub async fn authenticate(mut self, authority: &str, user: &str) -> Result<Self, String> {
+    pub(crate) async fn authenticate(
+        mut self,
+        authority: &str,
+        user: &str,
+    ) -> Result<Self, String> {
         let (name, password) = user.split_once(':').ok_or("--user: expected name:password")?;
         let (name, password) = (name.to_owned(), password.to_owned());
         let mut connection =
@@ -44,12 +48,16 @@ impl Access {
     }
 
     /// Returns whether connections use TLS.
-    pub fn is_encrypted(&self) -> bool {
+    pub(crate) fn is_encrypted(&self) -> bool {
         self.tls.is_some()
     }
 
     /// Performs the TLS handshake, if TLS is enabled.
-    pub async fn handshake(&self, socket: TcpStream, authority: &str) -> Result<Stream, String> {
+    pub(crate) async fn handshake(
+        &self,
+        socket: TcpStream,
+        authority: &str,
+    ) -> Result<Stream, String> {
         let Some(tls) = &self.tls else { return Ok(Stream::Tcp(socket)) };
         let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
         tls.connect(Stream::Tcp(socket), host.trim_matches(['[', ']']))

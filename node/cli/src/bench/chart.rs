@@ -10,7 +10,7 @@
 use std::fmt::Write as _;
 
 /// Panels with the same unit.
-pub struct Row<'a> {
+pub(crate) struct Row<'a> {
     /// The y-axis label.
     pub unit: &'a str,
     /// From left to right.
@@ -18,7 +18,7 @@ pub struct Row<'a> {
 }
 
 /// One chart, whose lines share an x-axis.
-pub struct Panel<'a> {
+pub(crate) struct Panel<'a> {
     /// The x-axis label.
     pub x_label: &'a str,
     /// At most one line per entry of `COLOURS`.
@@ -26,7 +26,7 @@ pub struct Panel<'a> {
 }
 
 /// A line.
-pub struct Series<'a> {
+pub(crate) struct Series<'a> {
     /// The label in the legend.
     pub name: &'a str,
     /// Positive `(x, y)` pairs, sorted by `x`.
@@ -66,7 +66,7 @@ impl Decades {
 }
 
 /// Returns the SVG document.
-pub fn draw(rows: &[Row<'_>]) -> String {
+pub(crate) fn draw(rows: &[Row<'_>]) -> String {
     let columns = rows.iter().map(|row| row.panels.len()).max().unwrap_or(0) as f64;
     let width = LEFT + columns * (PANEL.0 + GAP.0);
     let height = rows.len() as f64 * (GAP.1 + PANEL.1 + AXIS);
@@ -141,7 +141,7 @@ fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, content: &str) {
 }
 
 /// Formats large powers of ten with an exponent, such as 10⁴, and other numbers in full.
-pub fn decimal(number: f64) -> String {
+pub(crate) fn decimal(number: f64) -> String {
     const SUPERSCRIPTS: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     let power = number.log10().round();
     if !(4.0..10.0).contains(&power) || 10_f64.powf(power) != number {

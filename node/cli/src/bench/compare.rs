@@ -76,7 +76,7 @@ type Figure = fn(&Run) -> f64;
 type Other = fn(&Kind) -> Option<f64>;
 
 /// Renders the tables for the contents of a results file.
-pub fn tables(lines: &str) -> Result<String, String> {
+pub(crate) fn tables(lines: &str) -> Result<String, String> {
     let mut all = Vec::new();
     for (number, line) in lines.lines().enumerate() {
         let parsed = serde_json::from_str::<Line>(line);
@@ -253,7 +253,7 @@ fn versus(samples_of: impl Fn(&str) -> Vec<f64>) -> String {
 }
 
 /// Returns the median, or `None` if there are no values.
-pub fn median(mut values: Vec<f64>) -> Option<f64> {
+pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
     match values.len() {
@@ -264,7 +264,7 @@ pub fn median(mut values: Vec<f64>) -> Option<f64> {
 }
 
 /// Formats a value with three digits, or more if its integer part needs them.
-pub fn format_value(value: Option<f64>) -> String {
+pub(crate) fn format_value(value: Option<f64>) -> String {
     match value {
         None => "-".to_owned(),
         Some(value) if value < 10.0 => format!("{value:.2}"),

@@ -19,7 +19,7 @@ struct Echo {
 }
 
 /// Serves until the process exits.
-pub async fn serve(listen: SocketAddr, value_size: usize) -> Result<(), String> {
+pub(crate) async fn serve(listen: SocketAddr, value_size: usize) -> Result<(), String> {
     let echo = Echo { value: vec![b'v'; value_size].into() };
     println!("echo server on {listen}, values of {value_size} bytes");
     tonic::transport::Server::builder()

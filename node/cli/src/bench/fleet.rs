@@ -50,7 +50,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `bench fleet`.
 #[derive(Args)]
-pub struct Fleet {
+pub(crate) struct Fleet {
     /// Comma-separated server endpoints: `host:port` or `http://host:port`.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379", value_parser = plaintext)]
     endpoints: Vec<String>,
@@ -73,7 +73,7 @@ pub struct Fleet {
 
 impl Fleet {
     /// Creates the keys, or runs the load and prints its latencies.
-    pub async fn run(self) -> Result<(), String> {
+    pub(crate) async fn run(self) -> Result<(), String> {
         let mut connections = Vec::new();
         for endpoint in &self.endpoints {
             connections.push(Connection::open(endpoint, TXN, &Access::default()).await?);

@@ -48,7 +48,7 @@ struct Curve {
 }
 
 /// Renders the Markdown table and the SVG chart for the contents of a results file.
-pub fn table_and_chart(lines: &str) -> Result<(String, String), String> {
+pub(crate) fn table_and_chart(lines: &str) -> Result<(String, String), String> {
     let mut all = Vec::new();
     for (number, line) in lines.lines().enumerate() {
         let parsed = serde_json::from_str::<Line>(line);

@@ -8,7 +8,7 @@ use super::request::{Keys, Kind, Requests};
 use super::wire::Connection;
 
 /// Opens `count` connections, round-robin across the endpoints. Dropping them closes them.
-pub async fn open(
+pub(crate) async fn open(
     endpoints: &[String],
     access: &Access,
     count: u32,

@@ -20,7 +20,7 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// The parameters of the keep-alive workload.
 #[derive(Clone, Debug)]
-pub struct KeepAliveLoad {
+pub(crate) struct KeepAliveLoad {
     /// The servers, as `host:port`.
     pub endpoints: Vec<String>,
     /// TLS and authentication.
@@ -38,7 +38,7 @@ pub struct KeepAliveLoad {
 }
 
 /// Leases with their streams.
-pub struct Leases(Vec<Lease>);
+pub(crate) struct Leases(Vec<Lease>);
 
 struct Lease {
     id: i64,
@@ -56,7 +56,7 @@ struct RunState {
 
 impl KeepAliveLoad {
     /// Grants all leases and opens all streams, so that none of it is measured.
-    pub async fn connect(&self) -> Result<Leases, String> {
+    pub(crate) async fn connect(&self) -> Result<Leases, String> {
         let mut connections = Vec::with_capacity(self.conns);
         for authority in self.endpoints.iter().cycle().take(self.conns) {
             let access = &self.access;
@@ -72,7 +72,7 @@ impl KeepAliveLoad {
     }
 
     /// Runs `total` renewals.
-    pub async fn run(self, leases: Leases, show: Progress) -> Result<Outcome, String> {
+    pub(crate) async fn run(self, leases: Leases, show: Progress) -> Result<Outcome, String> {
         let start = Instant::now();
         let (next_ticket, done) = (AtomicU64::new(0), AtomicU64::new(0));
         let run =

@@ -24,7 +24,7 @@ use super::wire::{Connection, Failure};
 
 /// The parameters of a unary workload.
 #[derive(Clone, Debug)]
-pub struct CallLoad {
+pub(crate) struct CallLoad {
     /// The kind of request.
     pub kind: Kind,
     /// The keys in the requests.
@@ -44,7 +44,7 @@ pub struct CallLoad {
 }
 
 /// The results of one or all clients.
-pub struct Tally {
+pub(crate) struct Tally {
     /// The latencies of completed requests, in microseconds.
     pub latencies: Histogram<u64>,
     /// The number of failures per error message.
@@ -54,7 +54,7 @@ pub struct Tally {
 }
 
 /// A run with its duration.
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// The combined results of all clients.
     pub tally: Tally,
     /// The time from the first request to the last response.
@@ -62,12 +62,12 @@ pub struct Outcome {
 }
 
 /// A callback that displays the number of completed requests.
-pub type Progress = Box<dyn Fn(u64) + Send>;
+pub(crate) type Progress = Box<dyn Fn(u64) + Send>;
 
 /// The run fails if no client gets a response for this long.
-pub const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often progress is checked and shown.
-pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 struct RunState {
     plan: CallLoad,
@@ -78,7 +78,7 @@ struct RunState {
 
 impl CallLoad {
     /// Opens all connections, so that none of it is measured.
-    pub async fn connect(&self) -> Result<Vec<Connection>, String> {
+    pub(crate) async fn connect(&self) -> Result<Vec<Connection>, String> {
         let mut connections = Vec::with_capacity(self.conns);
         for authority in self.endpoints.iter().cycle().take(self.conns) {
             connections.push(Connection::open(authority, self.kind.path(), &self.access).await?);
@@ -87,7 +87,7 @@ impl CallLoad {
     }
 
     /// Runs the workload to completion.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         connections: Vec<Connection>,
         show: Progress,
@@ -137,13 +137,13 @@ impl RunState {
 
 impl Tally {
     /// Creates an empty tally.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let latencies = Histogram::new(3).expect("3 digits is a valid precision");
         Self { latencies, errors: BTreeMap::new(), absent: 0 }
     }
 
     /// Adds the results of another client.
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.latencies.add(&other.latencies).expect("a histogram that resizes takes any other");
         for (text, count) in &other.errors {
             *self.errors.entry(text.clone()).or_default() += count;
@@ -152,12 +152,12 @@ impl Tally {
     }
 
     /// Records the latency of a response.
-    pub fn record_response(&mut self, latency: Duration) {
+    pub(crate) fn record_response(&mut self, latency: Duration) {
         self.latencies += u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
     }
 
     /// Counts a failure.
-    pub fn record_failure(&mut self, text: String) {
+    pub(crate) fn record_failure(&mut self, text: String) {
         *self.errors.entry(text).or_default() += 1;
     }
 }

@@ -7,10 +7,10 @@
 use std::time::{Duration, Instant};
 
 /// Requests per second. `None` means unlimited.
-pub type Rate = Option<u64>;
+pub(crate) type Rate = Option<u64>;
 
 /// Waits until request `ticket` is due, and returns the start time for its latency.
-pub async fn due(start: Instant, rate: Rate, ticket: u64) -> Instant {
+pub(crate) async fn due(start: Instant, rate: Rate, ticket: u64) -> Instant {
     let Some(rate) = rate else { return Instant::now() };
     let due = start + Duration::from_secs_f64(ticket as f64 / rate as f64);
     if Instant::now() >= due {

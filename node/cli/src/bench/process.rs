@@ -6,7 +6,7 @@ use quorate_common::platform::procfs::{self, cpu, number_behind};
 
 /// The combined CPU time and memory of a set of processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Usage {
+pub(crate) struct Usage {
     /// User and system time since they started.
     pub cpu: Duration,
     /// Resident memory, in KiB.
@@ -17,7 +17,7 @@ pub struct Usage {
 
 impl Usage {
     /// Sums the usage of these processes.
-    pub fn of(pids: &[u32]) -> Result<Self, String> {
+    pub(crate) fn of(pids: &[u32]) -> Result<Self, String> {
         let mut sum = Self::default();
         for pid in pids {
             let read_error = |error| format!("--pid {pid}: cannot read /proc/{pid}: {error}");

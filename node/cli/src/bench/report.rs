@@ -12,7 +12,7 @@ use super::process::Usage;
 
 /// The parameters of a run.
 #[derive(Clone, Serialize)]
-pub struct Title {
+pub(crate) struct Title {
     /// The name of the load.
     pub load: String,
     /// The servers.
@@ -33,7 +33,7 @@ pub struct Title {
 
 /// The results of one run.
 #[derive(Serialize)]
-pub struct Summary {
+pub(crate) struct Summary {
     #[serde(flatten)]
     title: Title,
     answered: u64,
@@ -64,7 +64,7 @@ struct Server {
 }
 
 /// The CPU time and memory of processes, before and after a run.
-pub struct Span {
+pub(crate) struct Span {
     /// At the first request.
     pub before: Usage,
     /// After the last response.
@@ -79,7 +79,12 @@ impl Span {
 
 impl Summary {
     /// Computes the results of a run. `server` is `None` if its processes are unknown.
-    pub fn new(title: Title, outcome: &Outcome, client: &Span, server: Option<&Span>) -> Self {
+    pub(crate) fn new(
+        title: Title,
+        outcome: &Outcome,
+        client: &Span,
+        server: Option<&Span>,
+    ) -> Self {
         let latencies = &outcome.tally.latencies;
         let answered = latencies.len();
         let seconds = outcome.elapsed.as_secs_f64();
@@ -109,17 +114,17 @@ impl Summary {
     }
 
     /// Overrides the workload's name.
-    pub fn rename(&mut self, load: &str) {
+    pub(crate) fn rename(&mut self, load: &str) {
         load.clone_into(&mut self.title.load);
     }
 
     /// Returns whether every request succeeded.
-    pub fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.errors.is_empty() && self.answered == self.title.requests
     }
 
     /// Formats the results as one line of JSON.
-    pub fn json(&self) -> String {
+    pub(crate) fn json(&self) -> String {
         serde_json::to_string(self).expect("numbers and texts always have a JSON form")
     }
 }

@@ -19,7 +19,7 @@ const VALUE_OFFSETS: usize = 4096;
 
 /// The method under load and its options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Puts with values of this size.
     Put {
         /// In bytes.
@@ -48,7 +48,7 @@ pub enum Kind {
 
 /// How keys are chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Keys {
+pub(crate) struct Keys {
     /// The key size in bytes.
     pub size: usize,
     /// How many different keys there are.
@@ -58,7 +58,7 @@ pub struct Keys {
 }
 
 /// Makes the requests of one client.
-pub struct Requests {
+pub(crate) struct Requests {
     kind: Kind,
     keys: Keys,
     template: Bytes,
@@ -69,7 +69,7 @@ pub struct Requests {
 
 impl Kind {
     /// Returns the path of the gRPC method.
-    pub fn path(self) -> &'static str {
+    pub(crate) fn path(self) -> &'static str {
         match self {
             Self::Put { .. } => "/etcdserverpb.KV/Put",
             Self::Range { .. } | Self::Everything => "/etcdserverpb.KV/Range",
@@ -80,7 +80,7 @@ impl Kind {
 
     /// Returns how many response bytes [`Kind::found`] needs. Buffering the whole keyspace would
     /// cost more than serving it.
-    pub fn needed_bytes(self) -> usize {
+    pub(crate) fn needed_bytes(self) -> usize {
         match self {
             Self::Everything => 1 << 10,
             Self::Put { .. } | Self::Range { .. } | Self::Txn { .. } | Self::Grant { .. } => {
@@ -90,7 +90,7 @@ impl Kind {
     }
 
     /// Returns whether the response has the expected result, or `None` if it cannot be decoded.
-    pub fn found(self, response: Bytes) -> Option<bool> {
+    pub(crate) fn found(self, response: Bytes) -> Option<bool> {
         match self {
             Self::Put { .. } => PutResponse::decode(response).ok().map(|_| true),
             Self::Range { .. } => {
@@ -106,7 +106,7 @@ impl Kind {
     }
 
     /// Returns the name used in reports.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Put { .. } => "put",
             Self::Range { serializable: false } => "range l",
@@ -118,7 +118,7 @@ impl Kind {
     }
 
     /// Returns the size of each written value.
-    pub fn value_size(self) -> Option<usize> {
+    pub(crate) fn value_size(self) -> Option<usize> {
         match self {
             Self::Put { value_size } | Self::Txn { value_size, .. } => Some(value_size),
             Self::Range { .. } | Self::Everything | Self::Grant { .. } => None,
@@ -148,7 +148,7 @@ impl Kind {
 
 impl Requests {
     /// Creates a generator, seeded with the client's number.
-    pub fn new(kind: Kind, keys: Keys, client: u64) -> Self {
+    pub(crate) fn new(kind: Kind, keys: Keys, client: u64) -> Self {
         // Hash the seed, since sequences that start close together soon overlap.
         let mut random = Random(Random(client).next());
         let block = kind.value_size().unwrap_or(0) + VALUE_OFFSETS;
@@ -158,7 +158,7 @@ impl Requests {
     }
 
     /// Returns the encoded frame of request `ticket`.
-    pub fn frame(&mut self, ticket: u64) -> Bytes {
+    pub(crate) fn frame(&mut self, ticket: u64) -> Bytes {
         match self.kind {
             Kind::Put { .. } | Kind::Range { .. } => self.patched(ticket),
             Kind::Everything => self.template.clone(),
@@ -210,7 +210,7 @@ impl Requests {
 }
 
 /// Writes `number` into `field`, padded with leading zeros.
-pub fn write_decimal(field: &mut [u8], mut number: u64) {
+pub(crate) fn write_decimal(field: &mut [u8], mut number: u64) {
     for digit in field.iter_mut().rev() {
         *digit = b'0' + (number % 10) as u8;
         number /= 10;
@@ -219,7 +219,7 @@ pub fn write_decimal(field: &mut [u8], mut number: u64) {
 }
 
 /// Returns a value that stores cannot compress.
-pub fn random_value(seed: u64, size: usize) -> Bytes {
+pub(crate) fn random_value(seed: u64, size: usize) -> Bytes {
     let mut random = Random(Random(seed).next());
     let mut value = vec![0; size];
     value.as_chunks_mut().0.fill_with(|| random.next().to_le_bytes());

@@ -38,7 +38,7 @@ const KV_VALUE: u64 = 5;
 
 /// The parameters of the watch workload.
 #[derive(Clone, Debug)]
-pub struct WatchLoad {
+pub(crate) struct WatchLoad {
     /// The servers, as `host:port`.
     pub endpoints: Vec<String>,
     /// TLS and authentication.
@@ -62,7 +62,7 @@ pub struct WatchLoad {
 }
 
 /// Streams on which every watcher was acknowledged.
-pub struct Watchers(Vec<Connected>);
+pub(crate) struct Watchers(Vec<Connected>);
 
 struct Connected {
     incoming: Incoming,
@@ -79,7 +79,7 @@ struct RunState {
 
 impl WatchLoad {
     /// Returns the expected number of events.
-    pub fn events(&self) -> u64 {
+    pub(crate) fn events(&self) -> u64 {
         let space = self.keys.space;
         let watchers = |key: u64| self.watchers / space + u64::from(key < self.watchers % space);
         let rounds = self.puts / space;
@@ -87,7 +87,7 @@ impl WatchLoad {
     }
 
     /// Opens all streams and creates all watchers, so that none of it is measured.
-    pub async fn connect(&self) -> Result<Watchers, String> {
+    pub(crate) async fn connect(&self) -> Result<Watchers, String> {
         let mut connections = Vec::with_capacity(self.conns);
         for authority in self.endpoints.iter().cycle().take(self.conns) {
             connections.push(Connection::open(authority, WATCH, &self.access).await?);
@@ -123,7 +123,7 @@ impl WatchLoad {
     }
 
     /// Runs the workload until the last event is delivered.
-    pub async fn run(self, watchers: Watchers, show: Progress) -> Result<Outcome, String> {
+    pub(crate) async fn run(self, watchers: Watchers, show: Progress) -> Result<Outcome, String> {
         let mut writers = Vec::new();
         for authority in self.endpoints.iter().cycle().take(self.conns) {
             writers.push(Connection::open(authority, PUT, &self.access).await?);

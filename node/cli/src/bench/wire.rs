@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use super::access::Access;
 
 /// The length of the gRPC prefix: one byte "compressed", four bytes of length.
-pub const PREFIX: usize = 5;
+pub(crate) const PREFIX: usize = 5;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Large enough that flow control never delays a response.
@@ -28,7 +28,7 @@ const WINDOW: u32 = 16 << 20;
 
 /// The error of a call.
 #[derive(Debug)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The call failed, but the connection is still usable.
     Rejected(String),
     /// The connection is broken.
@@ -37,14 +37,14 @@ pub enum Failure {
 
 /// A connection that many clients share. Clones use the same socket.
 #[derive(Clone)]
-pub struct Connection {
+pub(crate) struct Connection {
     requests: SendRequest<Bytes>,
     head: Request<()>,
 }
 
 impl Connection {
     /// Connects to `authority` (host:port) for calls of the one method `path`.
-    pub async fn open(authority: &str, path: &str, access: &Access) -> Result<Self, String> {
+    pub(crate) async fn open(authority: &str, path: &str, access: &Access) -> Result<Self, String> {
         let failed = |error: &dyn fmt::Display| format!("cannot connect to {authority}: {error}");
         let head = head(authority, path, access).map_err(|error| failed(&error))?;
         let dialled = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(authority)).await;
@@ -66,7 +66,7 @@ impl Connection {
     }
 
     /// Returns a handle for calls of another method on the same socket.
-    pub fn with_method(&self, path: &'static str) -> Self {
+    pub(crate) fn with_method(&self, path: &'static str) -> Self {
         let (mut other, mut uri) = (self.clone(), self.head.uri().clone().into_parts());
         uri.path_and_query = Some(PathAndQuery::from_static(path));
         *other.head.uri_mut() = Uri::from_parts(uri).expect("only the path has changed");
@@ -74,17 +74,21 @@ impl Connection {
     }
 
     /// Returns the endpoint and the method.
-    pub fn uri(&self) -> &Uri {
+    pub(crate) fn uri(&self) -> &Uri {
         self.head.uri()
     }
 
     /// Sends one framed message, and waits for the response.
-    pub fn call(&mut self, frame: Bytes) -> impl Future<Output = Result<Bytes, Failure>> {
+    pub(crate) fn call(&mut self, frame: Bytes) -> impl Future<Output = Result<Bytes, Failure>> {
         self.call_keeping(frame, usize::MAX)
     }
 
     /// Like `call`, but discards the rest of the response once `bytes` have been received.
-    pub async fn call_keeping(&mut self, frame: Bytes, bytes: usize) -> Result<Bytes, Failure> {
+    pub(crate) async fn call_keeping(
+        &mut self,
+        frame: Bytes,
+        bytes: usize,
+    ) -> Result<Bytes, Failure> {
         poll_fn(|cx| self.requests.poll_ready(cx)).await?;
         let (response, mut body) = self.requests.send_request(self.head.clone(), false)?;
         body.send_data(frame, true)?;
@@ -108,7 +112,7 @@ impl Connection {
     }
 
     /// Opens a stream in both directions.
-    pub async fn stream(&mut self) -> Result<(Outgoing, Incoming), Failure> {
+    pub(crate) async fn stream(&mut self) -> Result<(Outgoing, Incoming), Failure> {
         poll_fn(|cx| self.requests.poll_ready(cx)).await?;
         let (response, body) = self.requests.send_request(self.head.clone(), false)?;
         Ok((
@@ -119,12 +123,12 @@ impl Connection {
 }
 
 /// The sending half of a stream.
-pub struct Outgoing {
+pub(crate) struct Outgoing {
     body: SendStream<Bytes>,
 }
 
 /// The receiving half of a stream.
-pub struct Incoming {
+pub(crate) struct Incoming {
     state: Reading,
     /// Received bytes that have not been returned yet.
     buffer: BytesMut,
@@ -137,14 +141,14 @@ enum Reading {
 
 impl Outgoing {
     /// Sends one frame.
-    pub fn send(&mut self, frame: Bytes) -> Result<(), Failure> {
+    pub(crate) fn send(&mut self, frame: Bytes) -> Result<(), Failure> {
         Ok(self.body.send_data(frame, false)?)
     }
 }
 
 impl Incoming {
     /// Returns the next message. The end of the stream is an error, since no workload expects it.
-    pub async fn next(&mut self) -> Result<Bytes, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Bytes, Failure> {
         loop {
             if let Some(message) = self.take_message() {
                 return Ok(message);
@@ -207,7 +211,7 @@ impl Chunks {
 }
 
 /// Encodes a message with its gRPC prefix.
-pub fn frame(message: &impl Message) -> Bytes {
+pub(crate) fn frame(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut frame = BytesMut::with_capacity(PREFIX + length);
     frame.put_u8(0);
@@ -218,7 +222,7 @@ pub fn frame(message: &impl Message) -> Bytes {
 
 impl Failure {
     /// Whether it has gRPC's code `Unavailable`, as etcd's timeouts and leader changes do.
-    pub fn is_unavailable(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self, Self::Rejected(text) if text.ends_with("(code 14)"))
     }
 }

@@ -17,7 +17,7 @@ use super::settings::Settings;
 use super::user::string_args;
 
 /// `alarm list`
-pub async fn list(
+pub(crate) async fn list(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -30,7 +30,7 @@ pub async fn list(
 /// `alarm disarm`
 ///
 /// Disarms all active alarms, and prints them as one response without a header.
-pub async fn disarm(
+pub(crate) async fn disarm(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -55,7 +55,7 @@ async fn send(client: &Client, request: AlarmRequest) -> Result<AlarmResponse, F
 }
 
 /// `defrag`
-pub async fn defragment(
+pub(crate) async fn defragment(
     scope: &endpoint::Scope,
     settings: &Settings,
     printer: &mut Printer<impl Write>,

@@ -23,7 +23,7 @@ const ROOT: &str = "root";
 /// `auth enable`
 ///
 /// The root user must exist. It is granted the root role if it lacks it.
-pub async fn enable(
+pub(crate) async fn enable(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -64,7 +64,7 @@ async fn grant_root(client: &Client) -> Result<(), Failure> {
 }
 
 /// `auth disable`
-pub async fn disable(
+pub(crate) async fn disable(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -79,7 +79,7 @@ pub async fn disable(
 }
 
 /// `auth status`
-pub async fn status(
+pub(crate) async fn status(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,

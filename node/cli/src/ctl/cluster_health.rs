@@ -15,7 +15,7 @@ use super::settings::Settings;
 use super::{endpoint, hint, member};
 
 /// `cluster-health`
-pub async fn cluster_health(
+pub(crate) async fn cluster_health(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {

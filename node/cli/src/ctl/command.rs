@@ -12,7 +12,7 @@ use super::{
 use crate::utl;
 
 /// Returns the definition of the commands, without the global flags.
-pub fn definition(name: &'static str) -> clap::Command {
+pub(crate) fn definition(name: &'static str) -> clap::Command {
     let versions = format!("VERSION:\n  {}\n\nAPI VERSION:\n  {}", version::ETCD, api_version());
     Command::command().name(name).after_help(versions)
 }
@@ -20,7 +20,7 @@ pub fn definition(name: &'static str) -> clap::Command {
 /// The command-line client for Quorate and etcd
 #[derive(Parser)]
 #[command(disable_help_subcommand = true)]
-pub enum Command {
+pub(crate) enum Command {
     /// Lists and disarms alarms
     #[command(subcommand)]
     Alarm(Alarm),
@@ -104,7 +104,7 @@ pub enum Command {
 }
 
 #[derive(Subcommand)]
-pub enum Alarm {
+pub(crate) enum Alarm {
     /// Disarms all alarms, which allows writes again
     Disarm,
     /// Lists active alarms
@@ -112,7 +112,7 @@ pub enum Alarm {
 }
 
 #[derive(Subcommand)]
-pub enum Auth {
+pub(crate) enum Auth {
     /// Disables authentication
     Disable,
     /// Enables authentication
@@ -122,7 +122,7 @@ pub enum Auth {
 }
 
 #[derive(Subcommand)]
-pub enum Check {
+pub(crate) enum Check {
     /// Measures a server's memory usage for a given number of keys
     #[command(mut_arg("prefix", |it| it.default_value("/etcdctl-check-datascale/")))]
     Datascale(check::Flags),
@@ -132,7 +132,7 @@ pub enum Check {
 }
 
 #[derive(Subcommand)]
-pub enum Downgrade {
+pub(crate) enum Downgrade {
     /// Cancels a downgrade, so that the cluster version can rise again
     Cancel,
     /// Starts a downgrade of the cluster to the previous minor version
@@ -144,7 +144,7 @@ pub enum Downgrade {
 }
 
 #[derive(Subcommand)]
-pub enum Endpoint {
+pub(crate) enum Endpoint {
     /// Prints the hash of the key-value history on each endpoint
     Hashkv(endpoint::HashKv),
     /// Checks the health of each endpoint
@@ -154,7 +154,7 @@ pub enum Endpoint {
 }
 
 #[derive(Subcommand)]
-pub enum Lease {
+pub(crate) enum Lease {
     /// Grants a lease with a TTL in seconds
     #[command(override_usage = "<ttl>")]
     Grant,
@@ -172,7 +172,7 @@ pub enum Lease {
 }
 
 #[derive(Subcommand)]
-pub enum Member {
+pub(crate) enum Member {
     /// Adds a member and prints its startup settings
     #[command(override_usage = "<memberName>")]
     Add(member::Add),
@@ -190,7 +190,7 @@ pub enum Member {
 }
 
 #[derive(Subcommand)]
-pub enum Role {
+pub(crate) enum Role {
     /// Creates a role with no permissions
     #[command(override_usage = "<role>")]
     Add,
@@ -211,7 +211,7 @@ pub enum Role {
 }
 
 #[derive(Subcommand)]
-pub enum Snapshot {
+pub(crate) enum Snapshot {
     /// Restores a backup into a new data directory (also in quorate utl)
     #[command(override_usage = "<filename> --data-dir <output dir>")]
     Restore(utl::Restore),
@@ -224,7 +224,7 @@ pub enum Snapshot {
 }
 
 #[derive(Subcommand)]
-pub enum User {
+pub(crate) enum User {
     /// Creates a user
     #[command(override_usage = "<user>[:<password>]")]
     Add(user::Add),

@@ -12,14 +12,14 @@ use super::settings::Settings;
 
 /// The flags of `compaction`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Wait until the compacted revisions are removed from the backend
     #[arg(long)]
     physical: bool,
 }
 
 /// `compaction <revision>`
-pub async fn compaction(
+pub(crate) async fn compaction(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,

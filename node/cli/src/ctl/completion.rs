@@ -14,7 +14,7 @@ use crate::{bench, utl};
 const SHELLS: [&str; 4] = ["bash", "zsh", "fish", "powershell"];
 
 /// Returns the script for the shell that `args` name.
-pub fn script(args: &[Vec<u8>]) -> Result<String, String> {
+pub(crate) fn script(args: &[Vec<u8>]) -> Result<String, String> {
     let shell = shell(args)?;
     let name = display_name("etcdctl", "quorate");
     let mut definition = if name == "etcdctl" {

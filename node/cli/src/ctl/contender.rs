@@ -35,7 +35,7 @@ use quorate_core::api::mvccpb::event::EventType;
 use super::{keep_alive, kv, watch};
 
 /// The error of a command that was interrupted while it waited.
-pub const CANCELED: &str = "context canceled";
+pub(crate) const CANCELED: &str = "context canceled";
 
 const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
@@ -43,7 +43,7 @@ const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 const EXPIRED_REVOKE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A client that competes for a lock or for leadership.
-pub struct Contender<'a> {
+pub(crate) struct Contender<'a> {
     client: &'a Client,
     lease: i64,
     ttl: Duration,
@@ -55,7 +55,7 @@ pub struct Contender<'a> {
 }
 
 /// Builds the request for the oldest key under `prefix`.
-pub fn oldest(prefix: &[u8]) -> RangeRequest {
+pub(crate) fn oldest(prefix: &[u8]) -> RangeRequest {
     by_creation(prefix, SortOrder::Ascend, 0)
 }
 
@@ -73,13 +73,13 @@ fn by_creation(prefix: &[u8], order: SortOrder, newest: i64) -> RangeRequest {
 }
 
 /// Returns the key prefix of a lock or election.
-pub fn prefix(name: &[u8]) -> Vec<u8> {
+pub(crate) fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
 impl<'a> Contender<'a> {
     /// Grants the contender's lease, without creating its key.
-    pub async fn new(client: &'a Client, name: &[u8], ttl: i64) -> Result<Self, Failure> {
+    pub(crate) async fn new(client: &'a Client, name: &[u8], ttl: i64) -> Result<Self, Failure> {
         let request = LeaseGrantRequest { ttl, id: 0 };
         // Retrying is safe, because a duplicate lease just expires.
         let granted = client.call(RetryPolicy::Harmless, |channel| async move {
@@ -93,7 +93,7 @@ impl<'a> Contender<'a> {
     }
 
     /// Keeps the lease alive, and returns once it is lost.
-    pub async fn expired(&self) {
+    pub(crate) async fn expired(&self) {
         // Only the callback can cause an error.
         let _ =
             keep_alive::renew_until_lost(self.client, self.lease, Some(self.ttl), |_| Ok(())).await;
@@ -102,7 +102,7 @@ impl<'a> Contender<'a> {
 
     /// Creates the key, and waits until it is the oldest. Returns the revision at which that was
     /// observed, or `None` if the key has been deleted.
-    pub async fn wait_first(&self, value: &[u8]) -> Result<Option<i64>, Failure> {
+    pub(crate) async fn wait_first(&self, value: &[u8]) -> Result<Option<i64>, Failure> {
         let response = self.create(value).await?;
         let seen = revision(response.header);
         let created = first_created(response.responses.first()).unwrap_or(seen);
@@ -117,14 +117,14 @@ impl<'a> Contender<'a> {
     }
 
     /// Reads its own key.
-    pub async fn read_own_key(&self) -> Result<RangeResponse, Failure> {
+    pub(crate) async fn read_own_key(&self) -> Result<RangeResponse, Failure> {
         kv::range(self.client, RangeRequest { key: self.key.clone(), ..RangeRequest::default() })
             .await
     }
 
     /// Revokes the lease, which deletes the key. If no member is reachable, the lease expires
     /// instead.
-    pub async fn leave(&self) -> Result<(), Failure> {
+    pub(crate) async fn leave(&self) -> Result<(), Failure> {
         let request = LeaseRevokeRequest { id: self.lease };
         let revoked = self.client.call(RetryPolicy::Harmless, |channel| async move {
             LeaseClient::new(channel).lease_revoke(request).await

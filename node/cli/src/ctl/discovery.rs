@@ -22,7 +22,7 @@ fn domain(flags: &Global) -> Result<Option<Domain>, Failure> {
 }
 
 /// Replaces the endpoints in `settings` with discovered ones, if a domain is set.
-pub async fn find_endpoints(settings: &mut Settings, flags: &Global) -> Result<(), Failure> {
+pub(crate) async fn find_endpoints(settings: &mut Settings, flags: &Global) -> Result<(), Failure> {
     let Some(domain) = domain(flags)? else { return Ok(()) };
     let failed = |reason| Failure::new(Exit::Error, format!("--discovery-srv: {reason}"));
     let records = domain.records(SrvService::Clients).await.map_err(failed)?;

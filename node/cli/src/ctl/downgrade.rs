@@ -12,7 +12,7 @@ use super::print::Printer;
 use super::settings::Settings;
 
 /// `downgrade validate|enable <TARGET_VERSION>`, `downgrade cancel`
-pub async fn downgrade(
+pub(crate) async fn downgrade(
     action: DowngradeAction,
     args: &[Vec<u8>],
     settings: &Settings,

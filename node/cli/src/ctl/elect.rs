@@ -25,7 +25,7 @@ use super::settings::Settings;
 
 /// The flags of `elect`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Observe the election without campaigning
     #[arg(short, long)]
     listen: bool,
@@ -35,7 +35,7 @@ pub struct Flags {
 const TTL: i64 = 60;
 
 /// `elect <name> [<proposal>]`
-pub async fn elect(
+pub(crate) async fn elect(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,

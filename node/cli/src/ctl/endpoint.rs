@@ -23,7 +23,7 @@ use crate::output::Format;
 
 /// The flag that selects the members that a command queries.
 #[derive(Args)]
-pub struct Scope {
+pub(crate) struct Scope {
     /// Query all cluster members instead of --endpoints
     #[arg(long, global = true)]
     cluster: bool,
@@ -31,7 +31,7 @@ pub struct Scope {
 
 /// The flags of `endpoint hashkv`.
 #[derive(Args)]
-pub struct HashKv {
+pub(crate) struct HashKv {
     /// Maximum revision to hash; 0 means the latest
     #[arg(long, default_value_t)]
     rev: i64,
@@ -42,7 +42,7 @@ const PROBE: &str = "health";
 const DENIED: &str = "etcdserver: permission denied";
 
 /// The status of one endpoint.
-pub struct EndpointStatus {
+pub(crate) struct EndpointStatus {
     /// The endpoint, as the user wrote it.
     pub endpoint: String,
     /// The endpoint's response.
@@ -50,7 +50,7 @@ pub struct EndpointStatus {
 }
 
 /// The result of one health check.
-pub struct EndpointHealth {
+pub(crate) struct EndpointHealth {
     /// The endpoint, as the user wrote it.
     pub endpoint: String,
     /// The duration of the check.
@@ -60,7 +60,7 @@ pub struct EndpointHealth {
 }
 
 /// The hash of the key-value history on one endpoint.
-pub struct EndpointHash {
+pub(crate) struct EndpointHash {
     /// The endpoint, as the user wrote it.
     pub endpoint: String,
     /// The endpoint's response.
@@ -68,7 +68,7 @@ pub struct EndpointHash {
 }
 
 /// `endpoint status`
-pub async fn status(
+pub(crate) async fn status(
     scope: &Scope,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -94,7 +94,7 @@ pub async fn status(
 }
 
 /// `endpoint health`
-pub async fn health(
+pub(crate) async fn health(
     scope: &Scope,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -117,7 +117,7 @@ pub async fn health(
 }
 
 /// `endpoint hashkv`
-pub async fn hash_kv(
+pub(crate) async fn hash_kv(
     flags: &HashKv,
     scope: &Scope,
     settings: &Settings,
@@ -173,7 +173,7 @@ async fn authenticated_client(
 }
 
 /// Returns the configured endpoints, or all members' client URLs with `--cluster`.
-pub async fn endpoints(scope: &Scope, settings: &Settings) -> Result<Vec<String>, Failure> {
+pub(crate) async fn endpoints(scope: &Scope, settings: &Settings) -> Result<Vec<String>, Failure> {
     if !scope.cluster {
         return Ok(settings.endpoints.clone());
     }
@@ -209,7 +209,10 @@ async fn hash_of(
 }
 
 /// Fetches the status of one endpoint.
-pub async fn status_of(endpoint: &str, settings: &Settings) -> Result<StatusResponse, Failure> {
+pub(crate) async fn status_of(
+    endpoint: &str,
+    settings: &Settings,
+) -> Result<StatusResponse, Failure> {
     Client::to(&[endpoint.to_owned()], settings)?
         .call(RetryPolicy::Harmless, |channel| async move {
             MaintenanceClient::new(channel).status(StatusRequest {}).await
@@ -218,7 +221,7 @@ pub async fn status_of(endpoint: &str, settings: &Settings) -> Result<StatusResp
 }
 
 /// Checks the health of one endpoint.
-pub async fn health_of(endpoint: String, settings: &Settings) -> EndpointHealth {
+pub(crate) async fn health_of(endpoint: String, settings: &Settings) -> EndpointHealth {
     let mut start = Instant::now();
     let error = match authenticated_client(std::slice::from_ref(&endpoint), settings).await {
         Ok(client) => {

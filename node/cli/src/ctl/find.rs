@@ -19,11 +19,11 @@ const SWITCHES: [&str; 3] = ["--cluster", "--help", "-h"];
 
 /// A word that is not the name of a top-level command.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Unknown(pub String);
+pub(crate) struct Unknown(pub String);
 
 /// A command line, split into the command's name and its arguments.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Found {
+pub(crate) struct Found {
     /// The full names, such as `["lease", "grant"]`. An unknown subcommand is left out.
     pub path: Vec<String>,
     /// The other arguments.
@@ -31,7 +31,7 @@ pub struct Found {
 }
 
 /// Finds the subcommand of `root` that `args` name.
-pub fn find(root: &Command, global: &[Arg], args: &[OsString]) -> Result<Found, Unknown> {
+pub(crate) fn find(root: &Command, global: &[Arg], args: &[OsString]) -> Result<Found, Unknown> {
     let (mut command, mut args) = (root, args.iter().cloned());
     let (mut path, mut words) = (Vec::new(), Vec::new());
     while command.has_subcommands()
@@ -85,7 +85,7 @@ fn resolve<'a>(command: &'a Command, text: &str, is_root: bool) -> Option<&'a Co
 }
 
 /// Suggests a subcommand within an edit distance of two.
-pub fn suggest<'a>(command: &'a Command, word: &str) -> Option<&'a str> {
+pub(crate) fn suggest<'a>(command: &'a Command, word: &str) -> Option<&'a str> {
     let mut names = command.get_subcommands().map(Command::get_name);
     names.find(|name| strsim::levenshtein(word, name) <= 2)
 }

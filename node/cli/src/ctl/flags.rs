@@ -36,14 +36,14 @@ const SECRET_FLAGS: [&str; 6] = [
 const NOT_UTF8: &str = "not valid UTF-8";
 
 /// Parses the arguments of one command in a tree of subcommands.
-pub struct Parser {
+pub(crate) struct Parser {
     root: Command,
     /// The names that lead to the selected command, such as `["lease", "grant"]`.
     path: Vec<String>,
 }
 
 /// A valid command line.
-pub struct Parsed<T> {
+pub(crate) struct Parsed<T> {
     /// The values of the flags.
     pub flags: T,
     /// The positional arguments.
@@ -56,7 +56,7 @@ pub struct Parsed<T> {
 
 /// Why parsing stopped.
 #[derive(PartialEq, Eq, Debug)]
-pub enum ParseError {
+pub(crate) enum ParseError {
     /// `-h` or `--help`.
     Help,
     /// The arguments are invalid.
@@ -64,13 +64,13 @@ pub enum ParseError {
 }
 
 /// Parses the flags that `T` declares.
-pub fn parse<T: Args>(words: &[impl AsRef<[u8]>]) -> Result<Parsed<T>, ParseError> {
+pub(crate) fn parse<T: Args>(words: &[impl AsRef<[u8]>]) -> Result<Parsed<T>, ParseError> {
     let words: Vec<_> = words.iter().map(|word| OsString::from_vec(word.as_ref().into())).collect();
     Parser::new(T::augment_args(Command::new("flags")), Vec::new(), &[]).parse(&words)
 }
 
 /// Returns the items of a list flag, without surrounding whitespace and quotes.
-pub fn list(values: &[String]) -> Vec<String> {
+pub(crate) fn list(values: &[String]) -> Vec<String> {
     let items = values.iter().flat_map(|value| value.split(','));
     let items = items.map(|item| item.trim().trim_matches('"'));
     items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
@@ -79,13 +79,13 @@ pub fn list(values: &[String]) -> Vec<String> {
 impl Parser {
     /// Selects the command at `path`, and adds the `shared` flags to it. The other commands are
     /// left alone, because preparing them all would slow down every start.
-    pub fn new(root: Command, path: Vec<String>, shared: &[Arg]) -> Self {
+    pub(crate) fn new(root: Command, path: Vec<String>, shared: &[Arg]) -> Self {
         let root = root.no_binary_name(true).args_override_self(true);
         Self { root: prepare(root, &path, shared), path }
     }
 
     /// Parses the arguments of the selected command. A group such as `lease` requests its help.
-    pub fn parse<T: FromArgMatches>(
+    pub(crate) fn parse<T: FromArgMatches>(
         &mut self,
         words: &[OsString],
     ) -> Result<Parsed<T>, ParseError> {
@@ -108,7 +108,7 @@ impl Parser {
     }
 
     /// Returns the help of the selected command. Its `override_usage` shows only its arguments.
-    pub fn help(&mut self) -> String {
+    pub(crate) fn help(&mut self) -> String {
         // This copies a group's flags into its commands.
         self.root.build();
         let name = self.commands().map(Command::get_name).collect::<Vec<_>>().join(" ");
@@ -206,7 +206,7 @@ impl Parser {
 }
 
 /// Whether `word` is this flag's `--name` or `-n`.
-pub fn is_spelled(flag: &Arg, word: &OsStr) -> bool {
+pub(crate) fn is_spelled(flag: &Arg, word: &OsStr) -> bool {
     match word.as_bytes() {
         [b'-', b'-', name @ ..] => flag.get_long().map(str::as_bytes) == Some(name),
         [b'-', letter] => flag.get_short() == Some(char::from(*letter)),
@@ -215,7 +215,7 @@ pub fn is_spelled(flag: &Arg, word: &OsStr) -> bool {
 }
 
 /// Whether a flag takes the next argument as its value.
-pub fn takes_next(flag: &Arg) -> bool {
+pub(crate) fn takes_next(flag: &Arg) -> bool {
     flag.get_action().takes_values() && !flag.is_require_equals_set()
 }
 

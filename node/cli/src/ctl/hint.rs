@@ -7,14 +7,14 @@ use quorate_common::to_stderr;
 use crate::invocation::display_name;
 
 /// Whether an error's text reports a timeout of the client or the server.
-pub fn is_timeout(error: &str) -> bool {
+pub(crate) fn is_timeout(error: &str) -> bool {
     ["context deadline exceeded", "etcdserver: request timed out"]
         .iter()
         .any(|it| error.contains(it))
 }
 
 /// Prints the hint, at most once. Call it before printing the error, which scripts expect last.
-pub fn explain(error: &str) {
+pub(crate) fn explain(error: &str) {
     static PRINTED: Once = Once::new();
     if is_timeout(error) || error.contains("etcdserver: no leader") {
         let program = display_name("etcdctl", "quorate ctl");

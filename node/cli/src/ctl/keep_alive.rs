@@ -33,14 +33,14 @@ use super::settings::Settings;
 
 /// The flags of `lease keep-alive`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Renew the lease once and exit
     #[arg(long)]
     once: bool,
 }
 
 /// `lease keep-alive <id>`
-pub async fn keep_alive(
+pub(crate) async fn keep_alive(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -77,7 +77,7 @@ async fn renew_once(
 ///
 /// `granted` is the TTL of a lease that was just granted. Without it, the first response has no
 /// deadline.
-pub async fn renew_until_lost(
+pub(crate) async fn renew_until_lost(
     client: &Client,
     id: i64,
     granted: Option<Duration>,

@@ -20,7 +20,7 @@ use super::settings::Settings;
 use crate::output::Format;
 
 /// As a range end it means "no end", as a key it is the smallest one.
-pub const ZERO: &[u8] = &[0];
+pub(crate) const ZERO: &[u8] = &[0];
 
 /// The pause before `del a b` deletes a range: the user may have meant two keys, and can still stop
 /// it.
@@ -28,7 +28,7 @@ const DELETE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The flags of `put`.
 #[derive(Args)]
-pub struct Put {
+pub(crate) struct Put {
     /// Keep the key's current lease
     #[arg(long)]
     ignore_lease: bool,
@@ -45,7 +45,7 @@ pub struct Put {
 
 /// The flags of `get`.
 #[derive(Args)]
-pub struct Get {
+pub(crate) struct Get {
     #[command(flatten)]
     keys: Keys,
     #[command(flatten)]
@@ -90,7 +90,7 @@ pub struct Get {
 
 /// The flags of `del`.
 #[derive(Args)]
-pub struct Del {
+pub(crate) struct Del {
     #[command(flatten)]
     keys: Keys,
     /// Return the deleted key-value pairs
@@ -103,7 +103,7 @@ pub struct Del {
 
 /// The flags that extend a key to a range.
 #[derive(Args)]
-pub struct Keys {
+pub(crate) struct Keys {
     /// Match all keys greater than or equal to the given key
     #[arg(long)]
     pub from_key: bool,
@@ -114,14 +114,14 @@ pub struct Keys {
 
 /// The flag that selects the consistency of a read.
 #[derive(Args)]
-pub struct Consistency {
+pub(crate) struct Consistency {
     /// Read consistency: linearizable (l) or serializable (s)
     #[arg(long, default_value = "l", value_parser = ["l", "s"])]
     consistency: String,
 }
 
 /// `put <key> [<value>]`
-pub async fn put(
+pub(crate) async fn put(
     flags: &Put,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -144,7 +144,7 @@ pub async fn put(
 }
 
 /// `get <key> [<range_end>]`
-pub async fn get(
+pub(crate) async fn get(
     flags: &Get,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -205,7 +205,7 @@ fn prints_values_only(flags: &Get, settings: &Settings) -> Result<bool, Failure>
 }
 
 /// `del <key> [<range_end>]`
-pub async fn del(
+pub(crate) async fn del(
     flags: &Del,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -239,7 +239,10 @@ pub async fn del(
 }
 
 /// Reads keys.
-pub async fn range(client: &Client, request: RangeRequest) -> Result<RangeResponse, Failure> {
+pub(crate) async fn range(
+    client: &Client,
+    request: RangeRequest,
+) -> Result<RangeResponse, Failure> {
     let response =
         client.call(RetryPolicy::of_read(request.serializable), |channel| {
             let request = request.clone();
@@ -250,7 +253,7 @@ pub async fn range(client: &Client, request: RangeRequest) -> Result<RangeRespon
     response.await
 }
 
-pub fn put_request(
+pub(crate) fn put_request(
     flags: &Put,
     args: &[Vec<u8>],
     stdin: impl FnOnce() -> Option<Vec<u8>>,
@@ -282,7 +285,7 @@ pub fn put_request(
     })
 }
 
-pub fn get_request(flags: &Get, args: &[Vec<u8>]) -> Result<RangeRequest, Failure> {
+pub(crate) fn get_request(flags: &Get, args: &[Vec<u8>]) -> Result<RangeRequest, Failure> {
     if args.is_empty() {
         let text = "get command needs one argument as key and an optional argument as range_end";
         return Err(invalid_argument(text));
@@ -311,7 +314,7 @@ pub fn get_request(flags: &Get, args: &[Vec<u8>]) -> Result<RangeRequest, Failur
     })
 }
 
-pub fn del_request(flags: &Del, args: &[Vec<u8>]) -> Result<DeleteRangeRequest, Failure> {
+pub(crate) fn del_request(flags: &Del, args: &[Vec<u8>]) -> Result<DeleteRangeRequest, Failure> {
     if !(1..=2).contains(&args.len()) {
         let text = "del command needs one argument as key and an optional argument as range_end";
         return Err(invalid_argument(text));
@@ -330,7 +333,7 @@ fn check_range_flags(flags: &Keys) -> Result<(), Failure> {
 }
 
 /// Reads `--consistency`.
-pub fn is_serializable(flags: &Consistency) -> Result<bool, Failure> {
+pub(crate) fn is_serializable(flags: &Consistency) -> Result<bool, Failure> {
     match flags.consistency.as_str() {
         "l" => Ok(false),
         "s" => Ok(true),
@@ -362,7 +365,7 @@ fn key_range(flags: &Keys, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure> 
 }
 
 /// Returns the key and range end that match all keys with this prefix.
-pub fn prefix(key: &[u8]) -> (Bytes, Bytes) {
+pub(crate) fn prefix(key: &[u8]) -> (Bytes, Bytes) {
     let first = if key.is_empty() { ZERO } else { key };
     (Bytes::copy_from_slice(first), prefix_end(key).into())
 }

@@ -16,14 +16,14 @@ use super::settings::Settings;
 
 /// The flags of `lease timetolive`.
 #[derive(Args)]
-pub struct TimeToLive {
+pub(crate) struct TimeToLive {
     /// Also list the keys attached to the lease
     #[arg(long)]
     keys: bool,
 }
 
 /// `lease grant <ttl>`
-pub async fn grant(
+pub(crate) async fn grant(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -46,7 +46,7 @@ pub async fn grant(
 }
 
 /// `lease revoke <id>`
-pub async fn revoke(
+pub(crate) async fn revoke(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -65,7 +65,7 @@ pub async fn revoke(
 }
 
 /// `lease timetolive <id>`
-pub async fn time_to_live(
+pub(crate) async fn time_to_live(
     flags: &TimeToLive,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -86,7 +86,10 @@ pub async fn time_to_live(
 }
 
 /// `lease list`
-pub async fn list(settings: &Settings, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
+pub(crate) async fn list(
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
     let response = Client::with_given_timeout(settings)?
         .call(RetryPolicy::Local, |channel| async move {
             LeaseClient::new(channel)
@@ -100,7 +103,7 @@ pub async fn list(settings: &Settings, printer: &mut Printer<impl Write>) -> Res
 }
 
 /// Parses the only argument as a lease ID.
-pub fn id(args: &[Vec<u8>], missing: &str) -> Result<i64, Failure> {
+pub(crate) fn id(args: &[Vec<u8>], missing: &str) -> Result<i64, Failure> {
     let [id] = args else { return Err(invalid_argument(missing)) };
     go::parse_hex(&String::from_utf8_lossy(id)).map_err(|error| {
         invalid_argument(&format!("bad lease ID arg ({error}), expecting ID in Hex"))
@@ -109,7 +112,7 @@ pub fn id(args: &[Vec<u8>], missing: &str) -> Result<i64, Failure> {
 
 /// Sets the exit code to that of a connection error, which etcdctl uses for any failure of these
 /// commands.
-pub fn as_connection_error(failure: Failure) -> Failure {
+pub(crate) fn as_connection_error(failure: Failure) -> Failure {
     Failure { exit: Exit::Connection, ..failure }
 }
 

@@ -18,7 +18,7 @@ use quorate_common::go;
 /// Reads one line, without its newline. An unterminated line is treated as EOF.
 ///
 /// A line is not decoded, because its keys and values are raw bytes.
-pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
+pub(crate) fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).map_err(|error| error.to_string())?;
     if Encoding::for_bom(&line).is_some() {
@@ -31,7 +31,7 @@ pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
 }
 
 /// Splits a line into words.
-pub fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
+pub(crate) fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
     let mut words = Vec::new();
     let mut rest = line;
     while let Some((first, tail)) = rest.split_first() {

@@ -29,7 +29,7 @@ use super::settings::Settings;
 
 /// The flags of `lock`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Seconds until the lock expires if its holder fails
     #[arg(long, default_value_t = 10)]
     ttl: i64,
@@ -42,7 +42,7 @@ const EXPIRED: &str = "session expired";
 const DEFAULT_TTL: i64 = 60;
 
 /// `lock <name> [<program> args...]`
-pub async fn lock(
+pub(crate) async fn lock(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,

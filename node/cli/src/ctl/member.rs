@@ -27,7 +27,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The flags of `member add`.
 #[derive(Args)]
-pub struct Add {
+pub(crate) struct Add {
     /// Comma-separated peer URLs of the new member
     #[arg(long)]
     peer_urls: Vec<String>,
@@ -38,14 +38,14 @@ pub struct Add {
 
 /// The flags of `member update`.
 #[derive(Args)]
-pub struct Update {
+pub(crate) struct Update {
     /// Comma-separated new peer URLs of the member
     #[arg(long)]
     peer_urls: Vec<String>,
 }
 
 /// `member add <name>`
-pub async fn add(
+pub(crate) async fn add(
     flags: &Add,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -73,7 +73,7 @@ pub async fn add(
 }
 
 /// `member remove <memberID>`
-pub async fn remove(
+pub(crate) async fn remove(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -89,7 +89,7 @@ pub async fn remove(
 }
 
 /// `member update <memberID>`
-pub async fn update(
+pub(crate) async fn update(
     flags: &Update,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -107,7 +107,7 @@ pub async fn update(
 }
 
 /// `member promote <memberID>`
-pub async fn promote(
+pub(crate) async fn promote(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -188,7 +188,7 @@ fn invalid_argument(text: &str) -> Failure {
 }
 
 /// `member list`
-pub async fn list(
+pub(crate) async fn list(
     flags: &kv::Consistency,
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -199,7 +199,7 @@ pub async fn list(
 }
 
 /// Fetches the member list.
-pub async fn fetch_members(
+pub(crate) async fn fetch_members(
     settings: &Settings,
     linearizable: bool,
 ) -> Result<MemberListResponse, Failure> {
@@ -211,7 +211,7 @@ pub async fn fetch_members(
 }
 
 /// Fetches the current member list or, without a quorum, the list that one member has.
-pub async fn latest_members(settings: &Settings) -> Result<MemberListResponse, Failure> {
+pub(crate) async fn latest_members(settings: &Settings) -> Result<MemberListResponse, Failure> {
     let local = fetch_members(settings, false).await?;
     let confirmed = tokio::time::timeout(QUORUM_TIMEOUT, fetch_members(settings, true)).await;
     Ok(confirmed.ok().and_then(Result::ok).unwrap_or(local))
@@ -220,7 +220,7 @@ pub async fn latest_members(settings: &Settings) -> Result<MemberListResponse, F
 /// `move-leader <id>`
 ///
 /// Only the leader accepts this request, so it must be among the endpoints.
-pub async fn move_leader(
+pub(crate) async fn move_leader(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,

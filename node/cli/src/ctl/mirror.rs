@@ -46,7 +46,7 @@ use super::{kv, watch};
 
 /// The flags of `make-mirror`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// CA bundle for verifying the destination cluster
     #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
     dest_cacert: String,
@@ -87,12 +87,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// How many keys are read at once.
 const PAGE_SIZE: i64 = 1000;
 /// The default limit of a member for the operations in a transaction.
-pub const MAX_BATCH_PUTS: usize = 128;
+pub(crate) const MAX_BATCH_PUTS: usize = 128;
 /// The size limit for the keys and values of a transaction with more than one put.
-pub const MAX_BATCH_BYTES: usize = 1 << 20;
+pub(crate) const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// `make-mirror <destination>`
-pub async fn make_mirror(
+pub(crate) async fn make_mirror(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,

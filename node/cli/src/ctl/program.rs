@@ -10,7 +10,7 @@ use quorate_common::go;
 
 /// The failure of a child process.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Failed {
+pub(crate) struct Failed {
     /// The exit code, or 255 after a signal. `None` if the process did not start.
     pub code: Option<u8>,
     /// The message, in Go's wording.
@@ -18,7 +18,7 @@ pub struct Failed {
 }
 
 /// Runs a command to completion, without blocking the runtime.
-pub async fn run(mut command: Command) -> Result<(), Failed> {
+pub(crate) async fn run(mut command: Command) -> Result<(), Failed> {
     let name = command.get_program().to_owned();
     let status = tokio::task::spawn_blocking(move || command.status()).await;
     let reason = match status {

@@ -18,7 +18,7 @@ use super::settings::Settings;
 
 /// The flags of `usage`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Group keys by this many segments after the prefix
     #[arg(long, default_value_t = 2)]
     depth: i64,
@@ -37,7 +37,7 @@ const UNSUPPORTED: &str = "the endpoint does not support usage: connect directly
                            that runs Quorate 0.4.0 or later, not to etcd or a gRPC proxy";
 
 /// `usage`
-pub async fn usage(
+pub(crate) async fn usage(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,

@@ -22,7 +22,7 @@ use super::settings::Settings;
 use super::user::{self, string_args};
 
 /// `role add <name>`
-pub async fn add(
+pub(crate) async fn add(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -38,7 +38,7 @@ pub async fn add(
 }
 
 /// `role delete <name>`
-pub async fn delete(
+pub(crate) async fn delete(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -54,7 +54,7 @@ pub async fn delete(
 }
 
 /// `role get <name>`
-pub async fn get(
+pub(crate) async fn get(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -66,7 +66,7 @@ pub async fn get(
 }
 
 /// Fetches a role's permissions.
-pub async fn fetch_role(
+pub(crate) async fn fetch_role(
     client: &Client,
     request: &AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Failure> {
@@ -84,7 +84,7 @@ pub async fn fetch_role(
 }
 
 /// `role list`
-pub async fn list(
+pub(crate) async fn list(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -99,7 +99,7 @@ pub async fn list(
 }
 
 /// `role grant-permission <name> read|write|readwrite <key> [<range_end>]`
-pub async fn grant_permission(
+pub(crate) async fn grant_permission(
     flags: &kv::Keys,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -127,7 +127,7 @@ pub async fn grant_permission(
 }
 
 /// `role revoke-permission <name> <key> [<range_end>]`
-pub async fn revoke_permission(
+pub(crate) async fn revoke_permission(
     flags: &kv::Keys,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -157,7 +157,7 @@ pub async fn revoke_permission(
 }
 
 /// Formats a key range.
-pub fn range(key: &[u8], end: &[u8]) -> Vec<u8> {
+pub(crate) fn range(key: &[u8], end: &[u8]) -> Vec<u8> {
     match end {
         kv::ZERO => [b"[", key, b", <open ended>"].concat(),
         end => [b"[", key, b", ", end, b")"].concat(),

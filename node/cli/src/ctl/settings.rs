@@ -23,7 +23,7 @@ use crate::output::Format;
 /// The global flags.
 #[derive(Args)]
 #[command(next_help_heading = "Global options")]
-pub struct Global {
+pub(crate) struct Global {
     /// Token to use instead of --user and --password
     #[arg(long, default_value_t)]
     auth_jwt_token: String,
@@ -97,7 +97,7 @@ const OTHER_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_EN
 
 /// The values of the global flags.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// How to connect.
     pub client: ClientSettings,
     /// The output format.
@@ -116,7 +116,7 @@ impl Deref for Settings {
 
 impl Settings {
     /// Validates the global flags, which were read from `matches`.
-    pub fn new(flags: &Global, matches: &ArgMatches) -> Result<Self, Failure> {
+    pub(crate) fn new(flags: &Global, matches: &ArgMatches) -> Result<Self, Failure> {
         if flags.debug {
             for flag in global_flags() {
                 let id = flag.get_id().as_str();
@@ -188,7 +188,7 @@ fn redacted<'a>(id: &str, value: &'a str) -> &'a str {
 }
 
 /// The TLS flags for one cluster. An empty path means that the flag is not set.
-pub struct Transport<'a> {
+pub(crate) struct Transport<'a> {
     /// The start of the flags' names, for errors.
     pub flag_prefix: &'static str,
     pub cacert: &'a str,
@@ -199,7 +199,7 @@ pub struct Transport<'a> {
 
 impl Transport<'_> {
     /// Returns the TLS options.
-    pub fn tls(&self) -> Result<Options, Failure> {
+    pub(crate) fn tls(&self) -> Result<Options, Failure> {
         let file = |path: &str| (!path.is_empty()).then(|| PathBuf::from(path));
         let own = match (file(self.cert), file(self.key)) {
             (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
@@ -214,13 +214,13 @@ impl Transport<'_> {
     }
 
     /// Whether endpoints without a scheme use TLS.
-    pub fn is_secure(&self) -> bool {
+    pub(crate) fn is_secure(&self) -> bool {
         !self.is_insecure || !self.cert.is_empty() || !self.cacert.is_empty()
     }
 }
 
 /// Returns the definitions of the global flags. Their IDs are the names of the fields of [`Global`].
-pub fn global_flags() -> Vec<Arg> {
+pub(crate) fn global_flags() -> Vec<Arg> {
     Global::augment_args(Command::new("global")).get_arguments().cloned().collect()
 }
 
@@ -235,7 +235,7 @@ fn variable(id: &str) -> String {
 /// Turns the `ETCDCTL_*` variables into flags, to add to the command line that gave `matches`.
 ///
 /// clap's own support for variables would let a flag override its variable silently.
-pub fn flags_of_variables(
+pub(crate) fn flags_of_variables(
     global: &[Arg],
     matches: &ArgMatches,
     variables: impl Iterator<Item = (OsString, OsString)>,
@@ -270,7 +270,7 @@ pub fn flags_of_variables(
 }
 
 /// Explains the error of a command line that was valid before the variables were added to it.
-pub fn invalid_variable(error: ParseError) -> Failure {
+pub(crate) fn invalid_variable(error: ParseError) -> Failure {
     match error {
         ParseError::Invalid(text) => {
             Failure::new(Exit::Arguments, format!("in an ETCDCTL_* variable: {text}"))

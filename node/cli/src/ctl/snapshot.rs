@@ -30,7 +30,7 @@ use crate::progress;
 use crate::utl;
 
 /// `snapshot save <file>`
-pub async fn save(
+pub(crate) async fn save(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -111,12 +111,12 @@ async fn connect(client: &Client, endpoints: &[String]) -> Result<UserChannel, F
 }
 
 /// `snapshot status <file>`, which etcd 3.5 moved to etcdutl.
-pub fn status(args: &[Vec<u8>], settings: &Settings) -> Result<(), Failure> {
+pub(crate) fn status(args: &[Vec<u8>], settings: &Settings) -> Result<(), Failure> {
     let files = args.iter().map(|file| OsString::from_vec(file.clone()).into()).collect();
     utl::snapshot(utl::Snapshot::Status { files }, settings.format)
 }
 
 /// `snapshot restore <file>`, which etcd 3.5 moved to etcdutl.
-pub fn restore(flags: utl::Restore, settings: &Settings) -> Result<(), Failure> {
+pub(crate) fn restore(flags: utl::Restore, settings: &Settings) -> Result<(), Failure> {
     utl::snapshot(utl::Snapshot::Restore(flags), settings.format)
 }

@@ -33,14 +33,14 @@ use super::{flags, kv, line};
 
 /// The flags of `txn`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Prompt for each part of the transaction
     #[arg(short, long)]
     interactive: bool,
 }
 
 /// `txn`
-pub async fn txn(
+pub(crate) async fn txn(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,

@@ -19,7 +19,7 @@ use super::settings::Settings;
 
 /// The flag that selects how `user add` and `user passwd` read a password.
 #[derive(Args)]
-pub struct Prompt {
+pub(crate) struct Prompt {
     /// Prompt for the password; if false, read it from one line of stdin
     #[arg(long, default_value = "true")]
     interactive: bool,
@@ -27,7 +27,7 @@ pub struct Prompt {
 
 /// The flags of `user add`.
 #[derive(Args)]
-pub struct Add {
+pub(crate) struct Add {
     #[command(flatten)]
     prompt: Prompt,
     /// Password of the new user
@@ -40,14 +40,14 @@ pub struct Add {
 
 /// The flags of `user get`.
 #[derive(Args)]
-pub struct Get {
+pub(crate) struct Get {
     /// Also show the permissions of the user's roles
     #[arg(long)]
     detail: bool,
 }
 
 /// `user add <name>[:<password>]`
-pub async fn add(
+pub(crate) async fn add(
     flags: &Add,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -66,7 +66,7 @@ pub async fn add(
 }
 
 /// `user delete <name>`
-pub async fn delete(
+pub(crate) async fn delete(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -82,7 +82,7 @@ pub async fn delete(
 }
 
 /// `user get <name>`
-pub async fn get(
+pub(crate) async fn get(
     flags: &Get,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -110,7 +110,7 @@ pub async fn get(
 }
 
 /// `user list`
-pub async fn list(
+pub(crate) async fn list(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -125,7 +125,7 @@ pub async fn list(
 }
 
 /// `user passwd <name>`
-pub async fn passwd(
+pub(crate) async fn passwd(
     flags: &Prompt,
     args: &[Vec<u8>],
     settings: &Settings,
@@ -147,7 +147,7 @@ pub async fn passwd(
 }
 
 /// `user grant-role <name> <role>`
-pub async fn grant_role(
+pub(crate) async fn grant_role(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -165,7 +165,7 @@ pub async fn grant_role(
 }
 
 /// `user revoke-role <name> <role>`
-pub async fn revoke_role(
+pub(crate) async fn revoke_role(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -184,7 +184,7 @@ pub async fn revoke_role(
 
 /// Converts exactly `COUNT` arguments to strings. Any other number fails with the message
 /// `missing`.
-pub fn string_args<const COUNT: usize>(
+pub(crate) fn string_args<const COUNT: usize>(
     args: &[Vec<u8>],
     missing: &str,
 ) -> Result<[String; COUNT], Failure> {
@@ -193,7 +193,7 @@ pub fn string_args<const COUNT: usize>(
 }
 
 /// Converts an argument to a string.
-pub fn text(arg: &[u8]) -> Result<String, Failure> {
+pub(crate) fn text(arg: &[u8]) -> Result<String, Failure> {
     String::from_utf8(arg.to_vec()).map_err(|_| invalid_argument("a name is not valid UTF-8"))
 }
 

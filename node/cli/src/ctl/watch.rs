@@ -29,7 +29,7 @@ use super::{kv, line, program};
 
 /// The flags of `watch`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Read watch commands from stdin, one per line
     #[arg(short, long)]
     interactive: bool,
@@ -52,7 +52,7 @@ const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted"
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
 /// `watch`
-pub async fn watch(
+pub(crate) async fn watch(
     flags: &Flags,
     args: &[Vec<u8>],
     before_dashes: Option<usize>,
@@ -247,7 +247,7 @@ impl<W: Write> Session<'_, W> {
 }
 
 /// Returns the reason that a watch was canceled.
-pub fn reason(response: &WatchResponse) -> &str {
+pub(crate) fn reason(response: &WatchResponse) -> &str {
     if response.compact_revision != 0 {
         COMPACTED
     } else if response.cancel_reason.is_empty() {

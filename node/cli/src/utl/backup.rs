@@ -18,14 +18,14 @@ const HASH_CHUNK_BYTES: usize = 1 << 20;
 
 /// An open backup file.
 #[derive(Debug)]
-pub struct BackupFile {
+pub(crate) struct BackupFile {
     file: File,
     size: u64,
 }
 
 impl BackupFile {
     /// Opens a backup, which must be a regular file.
-    pub fn open(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
         let open_error =
             |reason: &dyn std::fmt::Display| failed(format!("open {}: {reason}", path.display()));
         let file = File::open(path).map_err(|error| open_error(&error))?;
@@ -38,13 +38,13 @@ impl BackupFile {
     }
 
     /// Wraps an open file.
-    pub fn new(file: File) -> io::Result<Self> {
+    pub(crate) fn new(file: File) -> io::Result<Self> {
         let size = file.metadata()?.len();
         Ok(Self { file, size })
     }
 
     /// Verifies the checksum, if the file has one.
-    pub fn verify_checksum_if_present(&self) -> Result<(), Failure> {
+    pub(crate) fn verify_checksum_if_present(&self) -> Result<(), Failure> {
         if self.size % DATABASE_ALIGNMENT == SHA256_OUTPUT_LEN as u64 {
             self.verify_checksum()
         } else {
@@ -53,7 +53,7 @@ impl BackupFile {
     }
 
     /// Verifies the checksum, and fails if there is none.
-    pub fn verify_checksum(&self) -> Result<(), Failure> {
+    pub(crate) fn verify_checksum(&self) -> Result<(), Failure> {
         let Some(end) = self
             .size
             .checked_sub(SHA256_OUTPUT_LEN as u64)

@@ -9,12 +9,12 @@ use quorate_common::go::{parse_bool, parse_duration};
 use super::archive::Archive;
 
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
-pub const DEFAULT_TOKEN: &str = "etcd-cluster";
+pub(crate) const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// Offline tools for backups and data directories, compatible with etcdutl
 #[derive(Parser, Debug)]
 #[command(name = "etcdutl", infer_subcommands = true, args_override_self = true)]
-pub struct Line {
+pub(crate) struct Line {
     /// Output format: fields, json, protobuf, simple or table
     #[arg(short, long, global = true, default_value = "simple")]
     pub write_out: String,
@@ -26,7 +26,7 @@ pub struct Line {
 }
 
 #[derive(Subcommand, Debug)]
-pub enum Command {
+pub(crate) enum Command {
     /// Inspects, restores and saves backups
     #[command(subcommand)]
     Snapshot(Snapshot),
@@ -78,7 +78,7 @@ pub enum Command {
 }
 
 #[derive(Subcommand, Debug)]
-pub enum Snapshot {
+pub(crate) enum Snapshot {
     /// Verifies a backup and prints its status
     Status {
         #[arg(value_name = "FILE")]
@@ -109,7 +109,7 @@ pub enum Snapshot {
 }
 
 #[derive(Args, Debug)]
-pub struct Restore {
+pub(crate) struct Restore {
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// Data directory to create [default: NAME.etcd, from --name]

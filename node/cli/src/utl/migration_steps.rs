@@ -13,7 +13,7 @@ use quorate_server::internal::etcd::{Member, Members};
 use super::flags::DEFAULT_TOKEN;
 
 /// Explains how to migrate the cluster to which the data directory `data` belongs.
-pub fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &str) -> String {
+pub(crate) fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &str) -> String {
     let named = members.iter().map(|(id, member)| (unique_name(*id, member, members), member));
     let mut named: Vec<_> = named.collect();
     named.sort_by(|one, other| one.0.cmp(&other.0));

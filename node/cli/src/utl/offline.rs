@@ -30,7 +30,7 @@ const BACKUP_STEP_BYTES: usize = 2 << 20;
 const INCOMPLETE: Exit = Exit::Program(7);
 
 /// `snapshot save --data-dir`: saves a backup from the member's backend and WAL.
-pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure> {
+pub(crate) fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure> {
     let (last, store) = read(data, wal).map_err(failed)?;
     save_store(&store, path)?;
     print_log_end(last);
@@ -69,7 +69,7 @@ fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
 
 /// `snapshot save --without-log`: saves only the backend, which lacks the last few seconds of
 /// writes.
-pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
+pub(crate) fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
     if etcd::is_data_dir(data).map_err(failed)? {
         return Err(failed(
             "--without-log requires a Quorate data directory; for etcd, restore member/snap/db \
@@ -92,7 +92,7 @@ fn advise_bump(store: &Store) {
 }
 
 /// `snapshot save --salvage`: a backup of everything that is still readable.
-pub fn salvage(
+pub(crate) fn salvage(
     data: &Path,
     wal: Option<&Path>,
     without_auth: bool,
@@ -150,7 +150,7 @@ pub fn salvage(
 }
 
 /// Saves `store` as a backup file.
-pub fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
+pub(crate) fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
     let mut output = PartialFile::create(path)?;
     write(store, &mut output)?;
     output.finish()?;
@@ -160,7 +160,12 @@ pub fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
 }
 
 /// `migrate`: converts the data directory of a single-member etcd cluster.
-pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Result<(), Failure> {
+pub(crate) fn migrate(
+    data: &Path,
+    wal: Option<&Path>,
+    new: PathBuf,
+    token: &str,
+) -> Result<(), Failure> {
     if !etcd::is_data_dir(data).map_err(failed)? {
         return Err(failed(format!(
             "{0} is not an etcd data directory: {0}/member/snap/db does not exist",
@@ -231,7 +236,7 @@ fn write(store: &Store, output: &mut PartialFile) -> Result<(), Failure> {
 }
 
 /// `defrag --data-dir`
-pub fn defragment(data: &Path) -> Result<(), Failure> {
+pub(crate) fn defragment(data: &Path) -> Result<(), Failure> {
     write_as_owner_of(&data.join("member/store"));
     let locked = require_member(data)
         .and_then(|()| DataDir::open(data, None).map_err(|error| error.to_string()));

@@ -11,7 +11,7 @@ use rustix::process::geteuid;
 
 /// Makes the owner of `directory` own the files that this thread, and any thread it starts, creates
 /// from now on. Does nothing unless the caller is root and the directory belongs to another user.
-pub fn write_as_owner_of(directory: &Path) {
+pub(crate) fn write_as_owner_of(directory: &Path) {
     let Ok(metadata) = directory.metadata() else { return };
     let (user, group) = (metadata.uid(), metadata.gid());
     if geteuid().is_root()

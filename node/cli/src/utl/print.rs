@@ -9,12 +9,12 @@ use quorate_core::store::{KvHash, Summary};
 use crate::output::{Format, render_table};
 
 /// Parses `--write-out`.
-pub fn format(name: &str) -> Result<Format, Failure> {
+pub(crate) fn format(name: &str) -> Result<Format, Failure> {
     Format::named(name).ok_or_else(|| Failure::new(Exit::Feature, "unsupported output format"))
 }
 
 /// Prints the summary of a backup.
-pub fn status(summary: &Summary, format: Format) -> Result<(), Failure> {
+pub(crate) fn status(summary: &Summary, format: Format) -> Result<(), Failure> {
     let Summary { hash, revision, keys, size, version } = summary;
     let (hex, readable) = (format!("{hash:x}"), go::size(*size));
     let cells = [hex, revision.to_string(), keys.to_string(), readable, version.clone()];
@@ -38,7 +38,7 @@ pub fn status(summary: &Summary, format: Format) -> Result<(), Failure> {
 }
 
 /// Prints the hash of the key-value history.
-pub fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
+pub(crate) fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
     let KvHash { hash, revision, compacted, .. } = hash;
     let cells = [hash.to_string(), revision.to_string(), compacted.to_string()];
     let text = match format {
@@ -59,7 +59,7 @@ pub fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
 }
 
 /// Writes to stdout.
-pub fn write(text: &[u8]) -> Result<(), Failure> {
+pub(crate) fn write(text: &[u8]) -> Result<(), Failure> {
     let written = std::io::stdout().write_all(text);
     written
         .map_err(|error| Failure::new(Exit::Output, format!("cannot write the response: {error}")))

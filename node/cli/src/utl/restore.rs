@@ -16,7 +16,7 @@ use super::ownership::write_as_owner_of;
 use super::{expect_args, failed};
 
 /// Restores a member.
-pub fn restore(flags: Restore) -> Result<(), Failure> {
+pub(crate) fn restore(flags: Restore) -> Result<(), Failure> {
     let [file] = expect_args(flags.files, "snapshot restore requires exactly one argument")?;
     if flags.mark_compacted != (flags.bump_revision > 0) {
         return Err(Failure::new(

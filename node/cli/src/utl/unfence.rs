@@ -10,7 +10,7 @@ use super::failed;
 use super::ownership::write_as_owner_of;
 
 /// Lifts the fence, and warns if writes may be lost.
-pub fn run(data: &Path, wal: Option<&Path>, force: bool) -> Result<(), Failure> {
+pub(crate) fn run(data: &Path, wal: Option<&Path>, force: bool) -> Result<(), Failure> {
     write_as_owner_of(&data.join("member/store"));
     match unfence(data, wal, force).map_err(failed)? {
         Unfenced::Safely => {}

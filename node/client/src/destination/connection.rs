@@ -13,21 +13,21 @@ use quorate_common::stream::Stream;
 use socket2::Socket;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-pub struct Connection {
+pub(crate) struct Connection {
     pub stream: Stream,
     /// A second handle of the socket, because a task of the pool owns the stream.
     pub socket: Arc<Socket>,
 }
 
 /// Resets the connection of a request, unless it is disarmed.
-pub struct ResetOnDrop(Option<CaptureConnection>);
+pub(crate) struct ResetOnDrop(Option<CaptureConnection>);
 
 impl ResetOnDrop {
-    pub fn new<B>(request: &mut Request<B>) -> Self {
+    pub(crate) fn new<B>(request: &mut Request<B>) -> Self {
         Self(Some(capture_connection(request)))
     }
 
-    pub fn disarm(mut self) {
+    pub(crate) fn disarm(mut self) {
         self.0 = None;
     }
 }

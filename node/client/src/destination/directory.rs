@@ -38,14 +38,14 @@ impl Error for ListError {
     }
 }
 
-pub fn put(root: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn put(root: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
     make_directory(path.parent().unwrap_or(root))?;
     let draft = root.join(format!("{DRAFT}{:016x}", RandomState::new().hash_one(path)));
     replace_file(path, &draft, content)
 }
 
 /// Truncates an oversized file, which then fails its verification.
-pub fn get(path: &Path) -> io::Result<Bytes> {
+pub(crate) fn get(path: &Path) -> io::Result<Bytes> {
     let mut content = Vec::new();
     File::open(path)?.take(MAX_OBJECT_BYTES + 1).read_to_end(&mut content)?;
     Ok(content.into())
@@ -53,7 +53,7 @@ pub fn get(path: &Path) -> io::Result<Bytes> {
 
 /// Follows symbolic links, and tolerates files and directories that are deleted meanwhile. A
 /// directory that cannot hold objects is listed like a file, because it may be unreadable or a cycle.
-pub fn list(root: &Path, directory: &Path) -> io::Result<Vec<Listed>> {
+pub(crate) fn list(root: &Path, directory: &Path) -> io::Result<Vec<Listed>> {
     let (mut objects, mut pending) = (Vec::new(), vec![directory.to_owned()]);
     while let Some(directory) = pending.pop().filter(|_| objects.len() <= MAX_OBJECTS) {
         let entries = if_found(fs::read_dir(&directory))
@@ -76,13 +76,13 @@ pub fn list(root: &Path, directory: &Path) -> io::Result<Vec<Listed>> {
 }
 
 /// Returns the names in a directory, which need not exist.
-pub fn names(directory: &Path) -> io::Result<Vec<String>> {
+pub(crate) fn names(directory: &Path) -> io::Result<Vec<String>> {
     let entries = if_found(fs::read_dir(directory))?.into_iter().flatten().take(MAX_OBJECTS);
     entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
 /// Also removes the directories that become empty, and with them any old drafts.
-pub fn delete(root: &Path, path: &Path) -> io::Result<()> {
+pub(crate) fn delete(root: &Path, path: &Path) -> io::Result<()> {
     remove_if_there(path)?;
     let parents = path.ancestors().skip(1);
     let removed = parents.take_while(|parent| *parent != root && fs::remove_dir(parent).is_ok());

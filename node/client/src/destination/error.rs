@@ -30,7 +30,6 @@ const TRANSIENT_CODES: [&str; 5] =
     ["RequestTimeout", "SlowDown", "OperationAborted", "Throttling", "IDPCommunicationError"];
 
 /// Returns whether a retry of the request may succeed without any action by the operator.
-#[doc(hidden)]
 pub fn is_transient(error: &io::Error) -> bool {
     if let Some((status, code)) = response(error) {
         return matches!(status, 408 | 429 | 500..) || TRANSIENT_CODES.contains(&code);
@@ -43,13 +42,13 @@ pub fn is_transient(error: &io::Error) -> bool {
 }
 
 /// Returns the HTTP status and the error code, if a server responded.
-pub fn response(error: &io::Error) -> Option<(u16, &str)> {
+pub(crate) fn response(error: &io::Error) -> Option<(u16, &str)> {
     let error = causes::<RetryError>(error).next()?;
     Some((error.status()?.as_u16(), error.body().unwrap_or_default()))
 }
 
 /// Returns the errors of one type among an error and its sources.
-pub fn causes<'a, E: Error + 'static>(
+pub(crate) fn causes<'a, E: Error + 'static>(
     error: &'a (dyn Error + 'static),
 ) -> impl Iterator<Item = &'a E> {
     iter::successors(Some(error), |&error| error.source()).filter_map(|error| error.downcast_ref())

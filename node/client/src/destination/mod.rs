@@ -17,7 +17,6 @@ use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use quorate_core::archive::{GenerationId, Listed, ROOT};
 
-#[doc(hidden)]
 pub use self::error::is_transient;
 use self::s3::Bucket;
 use self::variables::Variables;
@@ -72,7 +71,6 @@ impl Destination {
     }
 
     /// Describes the `AWS_*` variables that are ignored or invalid, without their values.
-    #[doc(hidden)]
     pub fn warnings(&self) -> &[String] {
         match &self.0 {
             Kind::Directory(_) => &[],
@@ -119,7 +117,6 @@ impl Destination {
     }
 
     /// Lists the generations without their objects, in any order.
-    #[doc(hidden)]
     pub async fn generations(&self) -> io::Result<Vec<GenerationId>> {
         let names = match &self.0 {
             Kind::Directory(root) => on_disk(root, ROOT, |_, path| directory::names(path)).await?,

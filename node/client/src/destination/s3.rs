@@ -17,7 +17,7 @@ use super::variables::{Variables, is_name};
 use super::{MAX_OBJECTS, invalid};
 
 #[derive(Clone)]
-pub struct Bucket {
+pub(crate) struct Bucket {
     pub url: String,
     pub warnings: Vec<String>,
     /// Every request fails with this error, if the variables are unusable.
@@ -34,7 +34,11 @@ struct Stores {
 
 impl Bucket {
     /// `location` is the URL without its scheme.
-    pub fn new(location: &str, max_retries: usize, mut variables: Variables) -> io::Result<Self> {
+    pub(crate) fn new(
+        location: &str,
+        max_retries: usize,
+        mut variables: Variables,
+    ) -> io::Result<Self> {
         let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
         if !is_name(bucket) || prefix.contains(['?', '#', '@']) {
             return Err(invalid(
@@ -72,7 +76,7 @@ impl Bucket {
     }
 
     /// Fails if the variables allow no request.
-    pub fn validate(&self) -> io::Result<()> {
+    pub(crate) fn validate(&self) -> io::Result<()> {
         self.stores().map(drop)
     }
 
@@ -80,7 +84,7 @@ impl Bucket {
         self.stores.as_deref().map_err(invalid)
     }
 
-    pub async fn put(&self, name: &str, content: Bytes) -> io::Result<()> {
+    pub(crate) async fn put(&self, name: &str, content: Bytes) -> io::Result<()> {
         let (stores, path, content) = (self.stores()?, &Path::from(name), &content);
         let put = |with_checksum| async move {
             let store = if with_checksum { &stores.checksummed } else { &stores.plain };
@@ -104,11 +108,11 @@ impl Bucket {
         Err(if with_checksum { error } else { second })
     }
 
-    pub async fn get(&self, name: &str) -> io::Result<Bytes> {
+    pub(crate) async fn get(&self, name: &str) -> io::Result<Bytes> {
         Ok(self.stores()?.plain.get(&name.into()).await?.bytes().await?)
     }
 
-    pub async fn list(&self, prefix: &str) -> io::Result<Vec<Listed>> {
+    pub(crate) async fn list(&self, prefix: &str) -> io::Result<Vec<Listed>> {
         let objects = self.stores()?.plain.list(Some(&prefix.into())).map_ok(|object| Listed {
             name: object.location.into(),
             size: object.size,
@@ -122,12 +126,12 @@ impl Bucket {
     }
 
     /// Returns the names of the directories directly below `prefix`.
-    pub async fn directories(&self, prefix: &str) -> io::Result<Vec<String>> {
+    pub(crate) async fn directories(&self, prefix: &str) -> io::Result<Vec<String>> {
         let listing = self.stores()?.plain.list_with_delimiter(Some(&prefix.into())).await?;
         Ok(listing.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
 
-    pub async fn delete(&self, name: &str) -> io::Result<()> {
+    pub(crate) async fn delete(&self, name: &str) -> io::Result<()> {
         Ok(self.stores()?.plain.delete(&name.into()).await?)
     }
 }

@@ -45,14 +45,14 @@ type AnyError = Box<dyn Error + Send + Sync>;
 
 /// A pool of HTTP/1.1 connections.
 #[derive(Clone, Debug)]
-pub struct Transport {
+pub(crate) struct Transport {
     pool: Client<Dialer, HttpRequestBody>,
     allows_http: bool,
 }
 
 impl Transport {
     /// Only HTTPS requests fail with the error in `tls`.
-    pub fn new(tls: Result<SharedClient, String>) -> Self {
+    pub(crate) fn new(tls: Result<SharedClient, String>) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
         Self { pool: builder.pool_idle_timeout(IDLE_TIMEOUT).build(Dialer(tls)), allows_http: true }
     }

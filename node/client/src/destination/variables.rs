@@ -76,7 +76,7 @@ const UNSUPPORTED: [(&str, &[&str]); 7] = [
 ];
 
 #[derive(Default)]
-pub struct Variables {
+pub(crate) struct Variables {
     /// The name and value of each variable that is in effect.
     active: HashMap<Key, (String, String)>,
     ca_bundle: Option<String>,
@@ -88,7 +88,7 @@ pub struct Variables {
 
 impl Variables {
     /// Ignores empty values, and the newline that a mounted secret often has.
-    pub fn new(environment: impl IntoIterator<Item = (String, String)>) -> Self {
+    pub(crate) fn new(environment: impl IntoIterator<Item = (String, String)>) -> Self {
         let mut variables = Self::default();
         for (name, value) in environment {
             let value = value.trim().to_owned();
@@ -113,7 +113,7 @@ impl Variables {
     }
 
     /// Checks the combination. The result is usable only if there are no `errors` afterward.
-    pub fn configure(&mut self, bucket: &str) -> AmazonS3Builder {
+    pub(crate) fn configure(&mut self, bucket: &str) -> AmazonS3Builder {
         self.check_endpoint(bucket);
         self.choose_credentials();
         self.check_credentials();
@@ -320,7 +320,7 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-pub fn is_name(text: &str) -> bool {
+pub(crate) fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
 }

@@ -21,7 +21,7 @@ use super::request_body::Share;
 
 /// Returns the decompressed messages of `body`, each with its prefix and at most `limit` bytes
 /// long.
-pub fn messages(
+pub(crate) fn messages(
     body: Incoming,
     limit: usize,
     takes_stream: bool,

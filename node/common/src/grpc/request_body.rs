@@ -101,7 +101,6 @@ impl Default for RequestBudget {
 
 impl RequestBudget {
     /// Returns the same budget, for a request on this connection.
-    #[doc(hidden)]
     pub fn for_flow(&self, flow: Flow) -> Self {
         Self { requests: Arc::clone(&self.requests), flow }
     }
@@ -179,7 +178,6 @@ impl Share {
 
     /// Returns a future that completes once the connection has stalled. Poll it while a message is
     /// incomplete: it also reports the progress that keeps other requests waiting.
-    #[doc(hidden)]
     pub fn stalled(&self) -> BoxFuture<'static, ()> {
         let budget = self.0.budget.clone();
         Box::pin(

@@ -21,7 +21,7 @@ use tonic::Status;
 use crate::grpc::request_body::Share;
 
 /// A connection that meters incoming bytes. The caller reports where messages end.
-pub struct Metered<S> {
+pub(crate) struct Metered<S> {
     stream: S,
     share: Share,
     /// The maximum message size in bytes.
@@ -35,23 +35,23 @@ pub struct Metered<S> {
 
 impl<S> Metered<S> {
     /// Wraps a connection that carries messages of up to `limit` bytes.
-    pub fn new(stream: S, share: Share, limit: usize) -> Self {
+    pub(crate) fn new(stream: S, share: Share, limit: usize) -> Self {
         Self { stream, share, limit, read: 0, reserving: None, deadline: None }
     }
 
     /// Returns whether the current message is large enough to have reserved memory.
-    pub fn has_reservation(&self) -> bool {
+    pub(crate) fn has_reservation(&self) -> bool {
         self.deadline.is_some()
     }
 
     /// Marks the end of a message, and releases its reservation.
-    pub fn end_message(&mut self) {
+    pub(crate) fn end_message(&mut self) {
         (self.read, self.reserving, self.deadline) = (0, None, None);
         self.share.leave();
     }
 
     /// Discounts bytes that do not belong to a message, such as pings.
-    pub fn discount(&mut self, bytes: usize) {
+    pub(crate) fn discount(&mut self, bytes: usize) {
         self.read = self.read.saturating_sub(bytes);
     }
 

@@ -32,7 +32,7 @@ pub struct BackupPolicy {
 }
 
 /// The rotated files of one log output.
-pub struct Backups {
+pub(crate) struct Backups {
     /// The active log file.
     path: PathBuf,
     policy: BackupPolicy,
@@ -42,12 +42,12 @@ pub struct Backups {
 
 impl Backups {
     /// Manages the backups of the log file at `path`.
-    pub fn new(path: &Path, policy: BackupPolicy) -> Self {
+    pub(crate) fn new(path: &Path, policy: BackupPolicy) -> Self {
         Self { path: path.to_owned(), policy, compression_lock: Arc::default() }
     }
 
     /// Returns the path for a file that is rotated now.
-    pub fn next_path(&self) -> PathBuf {
+    pub(crate) fn next_path(&self) -> PathBuf {
         let now =
             if self.policy.is_local { Local::now().naive_local() } else { Utc::now().naive_utc() };
         let (prefix, suffix) = affixes(&self.path);
@@ -57,7 +57,7 @@ impl Backups {
 
     /// Deletes expired files, and starts compressing the rest if configured. A failure leaves the
     /// file unchanged.
-    pub fn clean_up(&self) {
+    pub(crate) fn clean_up(&self) {
         let mut files = self.list();
         let is_old = |path: &Path| {
             let written = fs::metadata(path).and_then(|data| data.modified()).ok();

@@ -27,7 +27,7 @@ struct Rotator {
 }
 
 /// A log file. Each write must be a complete line, or the rest of one.
-pub struct LogFile {
+pub(crate) struct LogFile {
     path: PathBuf,
     file: File,
     /// The device and inode number of the open file.
@@ -37,7 +37,7 @@ pub struct LogFile {
 
 impl LogFile {
     /// Opens or creates the file.
-    pub fn open(path: &Path, rotation: Option<Rotation>) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, rotation: Option<Rotation>) -> io::Result<Self> {
         let (file, identity) = open(path)?;
         let rotation = rotation
             .map(|Rotation { bytes, kept }| Rotator { bytes, backups: Backups::new(path, kept) });
@@ -46,7 +46,7 @@ impl LogFile {
     }
 
     /// Returns the open file.
-    pub fn file(&self) -> &File {
+    pub(crate) fn file(&self) -> &File {
         &self.file
     }
 

@@ -13,7 +13,6 @@ mod backups;
 mod credentials;
 mod file;
 mod json;
-#[doc(hidden)]
 pub mod outputs;
 mod sink;
 mod stderr;

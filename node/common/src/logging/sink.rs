@@ -18,7 +18,7 @@ const BUFFER_BYTES: usize = 4 << 20;
 
 /// A buffered output. Clones share the buffer.
 #[derive(Clone)]
-pub struct Sink(Arc<Shared>);
+pub(crate) struct Sink(Arc<Shared>);
 
 struct Shared {
     state: Mutex<State>,
@@ -35,11 +35,11 @@ struct State {
 }
 
 /// Adds lines of one kind to a sink. Each write must be a complete line.
-pub struct LineWriter<'a>(&'a Sink, LineKind);
+pub(crate) struct LineWriter<'a>(&'a Sink, LineKind);
 
 impl Sink {
     /// Starts the thread, which calls `write` like [`Write::write`].
-    pub fn start(
+    pub(crate) fn start(
         name: String,
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,
     ) -> io::Result<Self> {
@@ -56,28 +56,28 @@ impl Sink {
     }
 
     /// Redacts and buffers a line, which includes its newline.
-    pub fn push(&self, line: &str, kind: LineKind) {
+    pub(crate) fn push(&self, line: &str, kind: LineKind) {
         let line = without_credentials(line);
         self.lock().buffer.push(line.as_bytes(), kind);
         self.0.pushed.notify_one();
     }
 
-    pub fn dropped(&self) -> u64 {
+    pub(crate) fn dropped(&self) -> u64 {
         self.lock().buffer.dropped()
     }
 
-    pub fn write_wait(&self) -> Option<Duration> {
+    pub(crate) fn write_wait(&self) -> Option<Duration> {
         let state = self.lock();
         let longest = state.waiting.front().map(|(_, since, _)| *since);
         longest.into_iter().chain(state.writing_since).min().map(|since| since.elapsed())
     }
 
-    pub fn admits_requests(&self) -> bool {
+    pub(crate) fn admits_requests(&self) -> bool {
         self.lock().buffer.admits_requests()
     }
 
     /// Waits until a logged request may start.
-    pub async fn admit_request(&self) {
+    pub(crate) async fn admit_request(&self) {
         let has_space = self.0.has_space.notified();
         if !self.admits_requests() {
             has_space.await;
@@ -85,7 +85,7 @@ impl Sink {
     }
 
     /// Waits until the lines that are buffered now have been written.
-    pub async fn written(&self) {
+    pub(crate) async fn written(&self) {
         let (sender, receiver) = oneshot::channel();
         {
             let State { buffer, waiting, .. } = &mut *self.lock();
@@ -98,7 +98,7 @@ impl Sink {
     }
 
     /// Like `written`, but blocks, and gives up at the deadline.
-    pub fn flush(&self, deadline: Instant) {
+    pub(crate) fn flush(&self, deadline: Instant) {
         let last = self.lock().buffer.last_before_exit();
         while !self.lock().buffer.is_finished(last) && Instant::now() < deadline {
             thread::sleep(TICK / 50);

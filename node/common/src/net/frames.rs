@@ -22,7 +22,7 @@ const U31: u32 = u32::MAX >> 1;
 
 /// What the sender has done on a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// It completed a header block.
     Headers,
     Data(usize),
@@ -34,7 +34,7 @@ pub enum Event {
 
 /// The position in a sequence of frames.
 #[derive(Default)]
-pub struct Scanner {
+pub(crate) struct Scanner {
     /// The remaining bytes of the client's preface.
     preface: usize,
     header: [u8; HEADER_BYTES],
@@ -47,18 +47,18 @@ pub struct Scanner {
 }
 
 impl Scanner {
-    pub fn of_client() -> Self {
+    pub(crate) fn of_client() -> Self {
         Self { preface: PREFACE_BYTES, ..Self::default() }
     }
 
     /// Whether the bytes so far end within a header block.
-    pub fn is_within_headers(&self) -> bool {
+    pub(crate) fn is_within_headers(&self) -> bool {
         const KIND: usize = 3;
         self.expects_continuation || (self.header_bytes > KIND && self.header[KIND] == HEADERS)
     }
 
     /// Reports the events in the next bytes, each with its stream ID.
-    pub fn scan(&mut self, mut bytes: &[u8], mut report: impl FnMut(u32, Event)) {
+    pub(crate) fn scan(&mut self, mut bytes: &[u8], mut report: impl FnMut(u32, Event)) {
         self.preface -= take(&mut bytes, self.preface).len();
         while !bytes.is_empty() {
             let part = take(&mut bytes, HEADER_BYTES - self.header_bytes);

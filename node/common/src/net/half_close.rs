@@ -28,7 +28,7 @@ const UNBOUNDED: [&str; 5] = ["/watch", "/lock/lock", "/campaign", "/observe", P
 
 /// The pending responses of a connection.
 #[derive(Clone, Default)]
-pub struct Responses(Arc<Shared>);
+pub(crate) struct Responses(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -37,18 +37,18 @@ struct Shared {
 }
 
 /// Delays the end of the input until it is dropped.
-pub struct PendingResponse(Responses);
+pub(crate) struct PendingResponse(Responses);
 
 /// The end of a connection's input.
 #[derive(Default)]
-pub struct HalfClose {
+pub(crate) struct HalfClose {
     pub responses: Responses,
     grace: Option<Pin<Box<Sleep>>>,
 }
 
 impl Responses {
     /// Registers a request, if it is to outlive the end of the input.
-    pub fn begin<B>(&self, request: &Request<B>) -> Option<PendingResponse> {
+    pub(crate) fn begin<B>(&self, request: &Request<B>) -> Option<PendingResponse> {
         if request.version() == Version::HTTP_2 || is_unbounded(request.uri()) {
             return None;
         }
@@ -77,7 +77,7 @@ pub(super) fn keep_until_sent(
 
 impl PendingResponse {
     /// Stays pending until the library has consumed the body.
-    pub fn until_sent(self, response: Response<Body>) -> Response<Body> {
+    pub(crate) fn until_sent(self, response: Response<Body>) -> Response<Body> {
         keep_until_sent(self, response)
     }
 }
@@ -92,7 +92,7 @@ impl Drop for PendingResponse {
 
 impl HalfClose {
     /// Called at the end of the input. Waits until the library may see it.
-    pub fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Shared { pending, reader } = &*self.responses.0;
         reader.register(context.waker());
         if pending.load(Ordering::Acquire) == 0 {

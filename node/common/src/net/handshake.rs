@@ -24,7 +24,7 @@ const PLAIN_HTTP_RESPONSE: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: t
                         Client sent an HTTP request to an HTTPS server.\n";
 
 /// Detects and negotiates TLS for the connections of a port.
-pub struct Handshake {
+pub(crate) struct Handshake {
     /// `client` or `peer`, for the log.
     endpoint: &'static str,
     accepts: Accepts,
@@ -35,7 +35,7 @@ pub struct Handshake {
 
 /// The protocols that a port's URLs allow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Accepts {
+pub(crate) enum Accepts {
     /// No TLS.
     Plain,
     /// TLS.
@@ -46,7 +46,7 @@ pub enum Accepts {
 
 impl Accepts {
     /// Combines the protocols of two URLs that share a port.
-    pub fn and(self, other: Self) -> Self {
+    pub(crate) fn and(self, other: Self) -> Self {
         if self == other { self } else { Self::Both }
     }
 }
@@ -60,7 +60,7 @@ enum HandshakeError {
 
 impl Handshake {
     /// Creates the handshake for a port that accepts the given protocols.
-    pub fn new(
+    pub(crate) fn new(
         endpoint: &'static str,
         accepts: Accepts,
         tls: Option<SharedServer>,
@@ -72,7 +72,7 @@ impl Handshake {
 
     /// Waits for the first byte, and performs the TLS handshake if needed. On failure, closes the
     /// connection and returns `None`. Rejections are logged.
-    pub async fn accept(&self, stream: Stream) -> Option<Stream> {
+    pub(crate) async fn accept(&self, stream: Stream) -> Option<Stream> {
         let from = stream.tcp().and_then(|stream| stream.peer_addr().ok());
         match self.try_accept(stream).await {
             Ok(stream) => Some(stream),

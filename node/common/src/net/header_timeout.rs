@@ -19,12 +19,16 @@ pub(super) struct HeaderTimeout {
 }
 
 impl HeaderTimeout {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { limit: TIMEOUT, timer: None }
     }
 
     /// Call it whenever a read is pending, with the request whose headers have begun, if any.
-    pub fn poll(&mut self, context: &mut Context<'_>, request: Option<u64>) -> Poll<io::Error> {
+    pub(crate) fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        request: Option<u64>,
+    ) -> Poll<io::Error> {
         self.timer.take_if(|(awaited, _)| Some(*awaited) != request);
         let Some(request) = request else { return Poll::Pending };
         let (_, timer) = self.timer.get_or_insert_with(|| (request, Box::pin(sleep(self.limit))));

@@ -10,6 +10,5 @@ pub mod hosts;
 pub mod listener;
 pub mod remote;
 pub mod tcp;
-#[doc(hidden)]
 pub mod traffic;
 pub mod wire;

@@ -34,7 +34,6 @@ pub struct Dialer {
 
 /// A failure to connect, with a message for the operator.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum DialError {
     /// An address of the host refused the connection, and no other accepted it.
     Refused(String),
@@ -144,7 +143,6 @@ pub fn configure(stream: &TcpStream, scale: TimeoutScale) -> io::Result<()> {
 }
 
 /// Keeps data that TCP cannot send yet out of the kernel, where nothing could overtake it.
-#[doc(hidden)]
 pub fn limit_unsent_data(stream: &TcpStream) {
     // Without this option, a sudden loss of bandwidth only delays heartbeats for longer.
     let _ = platform::set_tcp_notsent_lowat(&SockRef::from(stream), 32 << 10);

@@ -57,17 +57,17 @@ pub struct Flow {
 }
 
 impl Traffic {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(Mutex::new(State { inbound: Scanner::of_client(), ..State::default() })))
     }
 
-    pub fn identify(&self, remote: &Remote) {
+    pub(crate) fn identify(&self, remote: &Remote) {
         let host = remote.address.map(|address| address.ip());
         self.lock().uploader = Some(Uploader { connection: remote.number, host });
     }
 
     /// Records an attempt to read, even if it returned nothing.
-    pub fn on_read(&self, bytes: &[u8], is_http2: bool) {
+    pub(crate) fn on_read(&self, bytes: &[u8], is_http2: bool) {
         let state = &mut *self.lock();
         state.received += bytes.len() as u64;
         if !is_http2 {
@@ -94,26 +94,26 @@ impl Traffic {
 
     /// Returns the number of the request whose headers are unfinished, if any. `is_held` says
     /// whether bytes of headers have arrived that [`Self::on_read`] has not seen yet.
-    pub fn unfinished_request(&self, is_held: bool) -> Option<u64> {
+    pub(crate) fn unfinished_request(&self, is_held: bool) -> Option<u64> {
         let state = self.lock();
         (is_held || state.has_partial_head || state.inbound.is_within_headers())
             .then_some(state.requests)
     }
 
     /// Records that the headers of an HTTP/1 request are complete.
-    pub fn serve_http1(&self) -> Serving {
+    pub(crate) fn serve_http1(&self) -> Serving {
         let mut state = self.lock();
         (state.is_serving, state.has_partial_head) = (true, false);
         state.requests += 1;
         Serving(Some(self.clone()))
     }
 
-    pub fn on_end_of_input(&self) {
+    pub(crate) fn on_end_of_input(&self) {
         self.lock().has_input_ended = true;
     }
 
     /// Records that the first `written` bytes of `slices` were accepted.
-    pub fn on_write(&self, slices: &[IoSlice<'_>], mut written: usize, is_http2: bool) {
+    pub(crate) fn on_write(&self, slices: &[IoSlice<'_>], mut written: usize, is_http2: bool) {
         let State { outbound, windows, .. } = &mut *self.lock();
         if !is_http2 {
             return windows.send(None, written);
@@ -130,12 +130,12 @@ impl Traffic {
     }
 
     /// Returns the flow of the request that hyper is delivering.
-    pub fn next_request(&self) -> Flow {
+    pub(crate) fn next_request(&self) -> Flow {
         Flow { traffic: Some(self.clone()), stream: self.lock().undelivered.pop_front() }
     }
 
     /// Forgets the requests that hyper has rejected. Call it after each poll of the connection.
-    pub fn skip_rejected(&self) {
+    pub(crate) fn skip_rejected(&self) {
         let State { undelivered, last_decoded, .. } = &mut *self.lock();
         undelivered.retain(|stream| *stream > *last_decoded);
     }
@@ -147,7 +147,7 @@ impl Traffic {
 
 impl Serving {
     /// Lasts until the library has consumed the body. After an upgrade, no request follows.
-    pub fn until_sent(mut self, response: Response<Body>) -> Response<Body> {
+    pub(crate) fn until_sent(mut self, response: Response<Body>) -> Response<Body> {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             self.0 = None;
             return response;

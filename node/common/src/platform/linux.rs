@@ -17,7 +17,6 @@ pub fn allocate(file: &File, size: u64) -> io::Result<()> {
 }
 
 /// Frees the disk space of a part of a file.
-#[doc(hidden)]
 pub fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
     Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len)?)
 }

@@ -14,7 +14,6 @@ pub fn allocate(_file: &File, _size: u64) -> io::Result<()> {
 }
 
 /// Unsupported. The space is freed with the file.
-#[doc(hidden)]
 pub fn punch_hole(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }

@@ -3,7 +3,6 @@
 //! Durability needs nothing here: on macOS, `File::sync_all` and `File::sync_data` use
 //! `F_FULLFSYNC`, which also flushes the drive's cache.
 
-#[doc(hidden)]
 pub mod cgroup;
 #[cfg(target_os = "linux")]
 mod linux;

@@ -22,11 +22,11 @@ const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// A cache of matching host names and addresses, with the time of each lookup.
 #[derive(Clone, Default)]
-pub struct Addresses(Arc<Mutex<BTreeMap<(String, IpAddr), Instant>>>);
+pub(crate) struct Addresses(Arc<Mutex<BTreeMap<(String, IpAddr), Instant>>>);
 
 impl Addresses {
     /// Returns an error unless one of `names` matches `address`.
-    pub async fn check(&self, names: &Names, address: IpAddr) -> Result<(), String> {
+    pub(crate) async fn check(&self, names: &Names, address: IpAddr) -> Result<(), String> {
         if self.matches(names, address.to_canonical(), look_up).await {
             return Ok(());
         }

@@ -52,11 +52,11 @@ impl<T> Drop for Owned<T> {
 ///
 /// Editing its extensions before its first use changes which rules [`verify`] applies. The
 /// signature is still checked against the original encoding, which the library retains.
-pub struct Certificate(Owned<sys::X509>);
+pub(crate) struct Certificate(Owned<sys::X509>);
 
 impl Certificate {
     /// Parses DER.
-    pub fn parse(der: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(der: &[u8]) -> Option<Self> {
         let length = c_long::try_from(der.len()).ok()?;
         // SAFETY: `d2i_X509` reads at most `length` bytes, and returns a new object or null.
         unsafe {
@@ -67,7 +67,7 @@ impl Certificate {
     }
 
     /// Removes the extension with this `NID_*`, if present.
-    pub fn remove_extension(&mut self, nid: c_int) {
+    pub(crate) fn remove_extension(&mut self, nid: c_int) {
         // SAFETY: the certificate is live, and we own the extension once it is removed.
         unsafe {
             let index = sys::X509_get_ext_by_NID(self.0.get(), nid, -1);
@@ -78,7 +78,7 @@ impl Certificate {
     }
 
     /// Adds or replaces an extension. `value` is DER.
-    pub fn set_extension(&mut self, nid: c_int, value: &[u8]) -> Result<(), Code> {
+    pub(crate) fn set_extension(&mut self, nid: c_int, value: &[u8]) -> Result<(), Code> {
         self.remove_extension(nid);
         let length = c_int::try_from(value.len()).map_err(|_| INTERNAL)?;
         // SAFETY: all objects are live, and each call copies its input.
@@ -94,7 +94,7 @@ impl Certificate {
 
 /// Builds and validates one path from `leaf` to `anchor`, which need not be self-signed. Returns
 /// the indexes of the intermediates on that path, starting at the leaf's issuer.
-pub fn verify(
+pub(crate) fn verify(
     leaf: &Certificate,
     intermediates: &[Certificate],
     anchor: &Certificate,

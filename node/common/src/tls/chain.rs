@@ -33,7 +33,7 @@ const CA_TRUE: &[u8] = &[0x30, 0x03, 0x01, 0x01, 0xff];
 
 /// A trusted certificate. Its subject is extracted once, so a handshake parses only candidates.
 #[derive(Debug)]
-pub struct Anchor {
+pub(crate) struct Anchor {
     /// The subject, in DER.
     pub subject: Vec<u8>,
     der: CertificateDer<'static>,
@@ -41,7 +41,7 @@ pub struct Anchor {
 
 impl Anchor {
     /// Returns none if the certificate is malformed.
-    pub fn new(der: CertificateDer<'static>) -> Option<Self> {
+    pub(crate) fn new(der: CertificateDer<'static>) -> Option<Self> {
         let subject = parse(&der).ok()?.subject().as_raw().to_vec();
         Some(Self { subject, der })
     }
@@ -49,7 +49,7 @@ impl Anchor {
 
 /// What a certificate authenticates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// The side that accepted the connection.
     Server,
     /// The side that dialed.
@@ -72,7 +72,7 @@ enum KeyIds {
 }
 
 /// Checks that `leaf` is one of the `trusted` certificates or has a valid path to one.
-pub fn verify(
+pub(crate) fn verify(
     leaf: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
     trusted: &[Anchor],

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error, OtherError};
 
 /// Rejects a certificate for a reason that rustls has no variant for.
-pub fn rejection(reason: impl Into<String>) -> CertificateError {
+pub(crate) fn rejection(reason: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(io::Error::other(reason.into()))))
 }
 

@@ -13,18 +13,18 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 
 /// The contents of a file that should be PEM.
-pub struct PemFile<'a> {
+pub(crate) struct PemFile<'a> {
     path: &'a Path,
     pub bytes: Vec<u8>,
 }
 
 impl<'a> PemFile<'a> {
-    pub fn read(path: &'a Path) -> Result<Self, String> {
+    pub(crate) fn read(path: &'a Path) -> Result<Self, String> {
         Ok(Self { path, bytes: text_file::read(path)? })
     }
 
     /// Returns the blocks of one kind, in order.
-    pub fn blocks<T: PemObject>(&self) -> impl Iterator<Item = Result<T, String>> {
+    pub(crate) fn blocks<T: PemObject>(&self) -> impl Iterator<Item = Result<T, String>> {
         let lines = self.lines().flat_map(|line| [standard_marker(line), b"\n"]);
         let mut input = Cursor::new(lines.collect::<Vec<_>>().concat());
         let blocks = std::iter::from_fn(move || {
@@ -38,7 +38,7 @@ impl<'a> PemFile<'a> {
     }
 
     /// Fails if a block that is not commented out would be taken for text between blocks.
-    pub fn check_no_block_is_skipped(&self) -> Result<(), String> {
+    pub(crate) fn check_no_block_is_skipped(&self) -> Result<(), String> {
         let is_skipped = |line: &[u8]| match line {
             [] | [b'#', ..] => false,
             [_, rest @ ..] => contains(rest, BEGIN),
@@ -49,7 +49,7 @@ impl<'a> PemFile<'a> {
     }
 
     /// Returns the error for a file that has no block with this `label`.
-    pub fn missing(&self, what: &str, label: &str) -> String {
+    pub(crate) fn missing(&self, what: &str, label: &str) -> String {
         if let Err(error) = self.check_no_block_is_skipped() {
             return error;
         }
@@ -57,7 +57,7 @@ impl<'a> PemFile<'a> {
         format!("{path} contains no {what}: expected a {BEGIN}{label}----- block in ASCII")
     }
 
-    pub fn contains(&self, text: &str) -> bool {
+    pub(crate) fn contains(&self, text: &str) -> bool {
         contains(&self.bytes, text)
     }
 

@@ -20,7 +20,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 type Stamp = Option<(u64, u64, i64, i64)>;
 
 /// A value with the function that loads it.
-pub struct Reloaded<T> {
+pub(crate) struct Reloaded<T> {
     /// What the log calls it.
     name: &'static str,
     files: Vec<PathBuf>,
@@ -40,7 +40,7 @@ struct State {
 
 impl<T: Send + Sync + 'static> Reloaded<T> {
     /// Loads the initial value.
-    pub fn new(
+    pub(crate) fn new(
         name: &'static str,
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, String> + Send + Sync + 'static,
@@ -61,7 +61,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 
     /// Returns the value, reloading it first if necessary.
-    pub async fn get(self: &Arc<Self>) -> Arc<T> {
+    pub(crate) async fn get(self: &Arc<Self>) -> Arc<T> {
         if let Ok(mut state) = Arc::clone(&self.state).try_lock_owned()
             && state.last_check.elapsed() >= CHECK_INTERVAL
         {
@@ -74,17 +74,17 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 
     /// Returns the value as of the last [`Self::get`].
-    pub fn current(&self) -> Arc<T> {
+    pub(crate) fn current(&self) -> Arc<T> {
         Arc::clone(&self.value.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Whether the files were invalid at the last [`Self::get`].
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
     }
 
     /// Returns how often the value was replaced.
-    pub fn reloads(&self) -> u64 {
+    pub(crate) fn reloads(&self) -> u64 {
         self.reloads.load(Ordering::Relaxed)
     }
 

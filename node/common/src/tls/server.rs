@@ -38,13 +38,11 @@ impl Server {
     }
 
     /// Returns the Unix time at which the first of the loaded certificates expires.
-    #[doc(hidden)]
     pub async fn expiry(&self) -> Option<i64> {
         self.config.get().await.1
     }
 
     /// Returns whether a file has changed, but cannot be loaded.
-    #[doc(hidden)]
     pub async fn has_invalid_file(&self) -> bool {
         self.revoked.refresh().await;
         self.config.get().await;
@@ -52,7 +50,6 @@ impl Server {
     }
 
     /// Returns how often changed files have been loaded.
-    #[doc(hidden)]
     pub fn reloads(&self) -> u64 {
         self.config.reloads() + self.revoked.reloads()
     }

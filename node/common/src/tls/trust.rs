@@ -22,7 +22,7 @@ use super::{Allowed, Options, files, signatures};
 
 /// Verifies client and server certificates.
 #[derive(Debug)]
-pub struct Trust {
+pub(crate) struct Trust {
     trusted: Vec<Anchor>,
     /// The subjects of `trusted`, by which a client selects its certificate.
     hints: Vec<DistinguishedName>,
@@ -33,14 +33,14 @@ pub struct Trust {
 /// The revoked certificates. They reload on their own, so that another invalid file cannot delay a
 /// revocation.
 #[derive(Clone, Default)]
-pub struct Revocations(Option<Arc<Reloaded<BTreeSet<IssuerAndSerial>>>>);
+pub(crate) struct Revocations(Option<Arc<Reloaded<BTreeSet<IssuerAndSerial>>>>);
 
 /// Accepts any server certificate. The server must still hold its key.
 #[derive(Debug)]
 struct AnyServer;
 
 /// Returns the verifier for outgoing connections.
-pub fn server_verifier(
+pub(crate) fn server_verifier(
     options: &Options,
     revoked: &Revocations,
 ) -> Result<Arc<dyn ServerCertVerifier>, String> {
@@ -49,7 +49,7 @@ pub fn server_verifier(
 
 impl Revocations {
     /// Reads the CRL file, if there is one and certificates are `verified`.
-    pub fn new(options: &Options, verified: bool) -> Result<Self, String> {
+    pub(crate) fn new(options: &Options, verified: bool) -> Result<Self, String> {
         let Some(path) = options.revoked.clone().filter(|_| verified) else {
             return Ok(Self(None));
         };
@@ -58,17 +58,17 @@ impl Revocations {
     }
 
     /// Reloads the file if it has changed. Call it before each handshake.
-    pub async fn refresh(&self) {
+    pub(crate) async fn refresh(&self) {
         if let Some(revoked) = &self.0 {
             revoked.get().await;
         }
     }
 
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.0.as_ref().is_some_and(|revoked| revoked.has_failed())
     }
 
-    pub fn reloads(&self) -> u64 {
+    pub(crate) fn reloads(&self) -> u64 {
         self.0.as_ref().map_or(0, |revoked| revoked.reloads())
     }
 
@@ -85,7 +85,7 @@ impl fmt::Debug for Revocations {
 
 impl Trust {
     /// Reads the CA file.
-    pub fn new(options: &Options, revoked: &Revocations) -> Result<Arc<Self>, String> {
+    pub(crate) fn new(options: &Options, revoked: &Revocations) -> Result<Arc<Self>, String> {
         let trusted = files::authorities(options.trusted.as_deref())?;
         if trusted.is_empty() {
             let reason =

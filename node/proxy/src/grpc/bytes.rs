@@ -13,7 +13,7 @@ use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder
 
 /// A codec whose messages are the encoded bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RawCodec;
+pub(crate) struct RawCodec;
 
 /// The initial buffer size, and the size at which a stream's buffer is flushed.
 const BUFFERS: (usize, usize) = (512, 32 * 1024);
@@ -62,4 +62,4 @@ impl Decoder for RawCodec {
 }
 
 /// A stream of encoded responses.
-pub type ResponseStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+pub(crate) type ResponseStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;

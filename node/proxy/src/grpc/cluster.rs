@@ -40,7 +40,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How the proxy advertises itself to clients.
 #[derive(Clone, Debug, Default)]
-pub struct ResolverConfig {
+pub(crate) struct ResolverConfig {
     /// The advertised address. If empty, clients get the real member list.
     pub address: String,
     /// The key prefix under which proxies register. If empty, this one does not.
@@ -68,7 +68,7 @@ struct Metadata {
 
 impl Call<'_> {
     /// Handles a client's `MemberList`.
-    pub async fn members(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
+    pub(crate) async fn members(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
         let ResolverConfig { address, prefix, .. } = &self.proxy.resolver;
         if address.is_empty() {
             return self.forward(message).await;
@@ -109,7 +109,7 @@ fn host_name() -> String {
 
 /// Refreshes the endpoints from the member list, forever. With a sync interval, the members' URLs
 /// replace the configured endpoints. Otherwise they are only fallbacks.
-pub async fn sync_endpoints(proxy: Arc<Proxy>, sync_interval: Option<Duration>) {
+pub(crate) async fn sync_endpoints(proxy: Arc<Proxy>, sync_interval: Option<Duration>) {
     let configured = proxy.upstream.endpoints();
     loop {
         if let Some(members) = members(&proxy).await {
@@ -157,7 +157,7 @@ fn merge_endpoints<'a>(
 }
 
 /// Keeps the proxy registered, and deregisters it at shutdown.
-pub async fn register(proxy: Arc<Proxy>) {
+pub(crate) async fn register(proxy: Arc<Proxy>) {
     if proxy.resolver.prefix.is_empty() {
         return;
     }

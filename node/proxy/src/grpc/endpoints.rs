@@ -38,7 +38,7 @@ const MAX_METRICS_BYTES: usize = 32 << 20;
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves or forwards HTTP requests.
-pub struct HttpEndpoints {
+pub(crate) struct HttpEndpoints {
     pub proxy: Arc<Proxy>,
     /// Whether profiles are served.
     pub profiles: bool,
@@ -48,7 +48,7 @@ pub struct HttpEndpoints {
 
 impl HttpEndpoints {
     /// Serves one of the proxy's own endpoints.
-    pub async fn handle(&self, request: &Request<()>) -> Response<Body> {
+    pub(crate) async fn handle(&self, request: &Request<()>) -> Response<Body> {
         let is_get = request.method() == Method::GET;
         match request.uri().path() {
             "/health" | "/proxy/health" if !is_get => {
@@ -104,7 +104,7 @@ impl HttpEndpoints {
     }
 
     /// Forwards a request to a member.
-    pub async fn forward(&self, request: Request<Incoming>) -> Response<Body> {
+    pub(crate) async fn forward(&self, request: Request<Incoming>) -> Response<Body> {
         let is_reading = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
             || request.uri().path() == "/v3/kv/range";
         if self.proxy.is_readonly && !is_reading {

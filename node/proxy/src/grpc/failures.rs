@@ -9,7 +9,7 @@ use tonic::{Code, ConnectError, Status, TimeoutExpired};
 
 /// Classifies a failure of the connection or the member. Returns `None` for application errors and
 /// expired deadlines.
-pub fn classify(status: &Status) -> Option<UpstreamFailure> {
+pub(crate) fn classify(status: &Status) -> Option<UpstreamFailure> {
     if has_cause::<TimeoutExpired>(status) {
         return None;
     }
@@ -25,12 +25,12 @@ pub fn classify(status: &Status) -> Option<UpstreamFailure> {
 }
 
 /// Whether the client's deadline has expired, here or at the member.
-pub fn is_timeout(status: &Status) -> bool {
+pub(crate) fn is_timeout(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
 }
 
 /// Translates tonic's transport errors into statuses that a client understands.
-pub fn client_status(status: Status) -> Status {
+pub(crate) fn client_status(status: Status) -> Status {
     if has_cause::<TimeoutExpired>(&status) {
         return Status::deadline_exceeded("context deadline exceeded");
     }
@@ -46,7 +46,7 @@ pub fn client_status(status: Status) -> Status {
 
 /// Returns the status for when no member is reachable. etcd clients recognize its text to mean that
 /// nothing was sent.
-pub fn unreachable() -> Status {
+pub(crate) fn unreachable() -> Status {
     Status::unavailable("there is no connection available: no member of the cluster can be reached")
 }
 

@@ -30,16 +30,16 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The idle time before a member is pinged, if the flag is 0.
 ///
 /// Difference from etcd: its proxy then never pings, so clients hang when a machine disappears.
-pub const PING_INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The timeout for the acknowledgment of a ping.
-pub const PING_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The delay before a failed member is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
 #[command(args_override_self = true)]
-pub struct GrpcProxyFlags {
+pub(crate) struct GrpcProxyFlags {
     /// Address to listen on for client connections
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     listen_addr: String,
@@ -167,7 +167,7 @@ pub struct GrpcProxyFlags {
 }
 
 /// The validated configuration of a gRPC proxy.
-pub struct Config {
+pub(crate) struct Config {
     /// The listen URLs for clients.
     pub listen: Vec<Url>,
     /// The listen URLs that serve only the HTTP endpoints.
@@ -201,7 +201,7 @@ pub struct Config {
 }
 
 /// The limits of a client.
-pub struct Http {
+pub(crate) struct Http {
     /// The limits per connection.
     pub limits: Http2,
     /// The maximum size of a request message.
@@ -210,7 +210,7 @@ pub struct Http {
 
 impl Config {
     /// Creates a configuration with all optional features disabled.
-    pub fn plain(
+    pub(crate) fn plain(
         listen: Vec<Url>,
         tls: Option<Options>,
         members: Settings,
@@ -238,12 +238,12 @@ impl Config {
 
 impl GrpcProxyFlags {
     /// Returns the log level that `--debug` selects.
-    pub fn log_level(&self) -> LevelFilter {
+    pub(crate) fn log_level(&self) -> LevelFilter {
         if self.debug { LevelFilter::DEBUG } else { LevelFilter::INFO }
     }
 
     /// Validates the flags, and generates a certificate for `--auto-tls`.
-    pub fn check(self) -> Result<Config, String> {
+    pub(crate) fn check(self) -> Result<Config, String> {
         self.check_registration()?;
         let warnings = self.warnings();
         let tls = self.clients_tls()?;

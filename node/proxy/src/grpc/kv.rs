@@ -50,18 +50,18 @@ const READ_ONLY_METHODS: [&str; 14] = [
 ];
 
 /// Returns whether a method changes nothing, and so is safe to retry.
-pub fn is_read_only(path: &str) -> bool {
+pub(crate) fn is_read_only(path: &str) -> bool {
     READ_ONLY_METHODS.contains(&path)
 }
 
 /// Returns whether a call carries a token. Only members can check its permissions.
-pub fn has_token(metadata: &MetadataMap) -> bool {
+pub(crate) fn has_token(metadata: &MetadataMap) -> bool {
     metadata.contains_key("token") || metadata.contains_key("authorization")
 }
 
 impl Proxy {
     /// Handles a unary call.
-    pub async fn unary(
+    pub(crate) async fn unary(
         &self,
         path: PathAndQuery,
         request: Request<Bytes>,
@@ -117,7 +117,7 @@ impl Proxy {
 }
 
 /// A client's unary call.
-pub struct Call<'a> {
+pub(crate) struct Call<'a> {
     pub proxy: &'a Proxy,
     pub path: &'a PathAndQuery,
     pub metadata: &'a MetadataMap,
@@ -125,7 +125,7 @@ pub struct Call<'a> {
 
 impl Call<'_> {
     /// Forwards the call to a member.
-    pub async fn forward(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
+    pub(crate) async fn forward(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
         let is_harmless = is_read_only(self.path.path());
         self.proxy.upstream.unary(self.path, self.metadata, message, is_harmless).await
     }
@@ -265,7 +265,7 @@ fn header(response: &Bytes) -> ResponseHeader {
 }
 
 /// Decodes a message from a client or a member.
-pub fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
+pub(crate) fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
     M::decode(bytes)
         .map_err(|error| Status::internal(format!("invalid message for this method: {error}")))
 }

@@ -40,17 +40,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BUFFER: usize = 64;
 
 /// The shared keep-alive streams.
-pub type KeepAliveGroups = Groups<RenewRequest>;
+pub(crate) type KeepAliveGroups = Groups<RenewRequest>;
 
 /// A client's request to renew a lease.
-pub struct RenewRequest(LeaseId, ReplySender);
+pub(crate) struct RenewRequest(LeaseId, ReplySender);
 
 type ReplySender = oneshot::Sender<Result<LeaseKeepAliveResponse, Status>>;
 type ReplyReceiver = oneshot::Receiver<Result<LeaseKeepAliveResponse, Status>>;
 type Responses = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
 
 /// The handler for `LeaseKeepAlive`.
-pub struct KeepAlive(pub Arc<Proxy>);
+pub(crate) struct KeepAlive(pub Arc<Proxy>);
 
 impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
     type Response = LeaseKeepAliveResponse;
@@ -73,7 +73,7 @@ impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
 }
 
 /// Renews a lease, coalescing concurrent requests. The response may report that it has expired.
-pub fn renew(proxy: &Arc<Proxy>, metadata: &MetadataMap, lease: LeaseId) -> ReplyReceiver {
+pub(crate) fn renew(proxy: &Arc<Proxy>, metadata: &MetadataMap, lease: LeaseId) -> ReplyReceiver {
     let (reply, response) = oneshot::channel();
     proxy.keep_alives.join(metadata, RenewRequest(lease, reply), |group, inbox| {
         tokio::spawn(serve_group(Arc::clone(proxy), group, inbox));

@@ -22,7 +22,7 @@ metric_group! {
 }
 
 /// Renders the metrics of the proxy and its process.
-pub fn render(registry: &Registry) -> String {
+pub(crate) fn render(registry: &Registry) -> String {
     let mut scrape = Scrape::default();
     scrape.gather(registry);
     Process::read().export(&mut scrape);

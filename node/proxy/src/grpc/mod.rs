@@ -22,7 +22,7 @@ mod targets;
 mod upstream;
 mod watch;
 
-pub use self::flags::{Config, GrpcProxyFlags, PING_INTERVAL, PING_TIMEOUT};
+pub(crate) use self::flags::{Config, GrpcProxyFlags, PING_INTERVAL, PING_TIMEOUT};
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -59,7 +59,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_DOWNLOADS: usize = 256;
 
 /// The state that all calls share.
-pub struct Proxy {
+pub(crate) struct Proxy {
     upstream: Upstream,
     cache: Mutex<Cache>,
     namespace: Namespace,
@@ -109,7 +109,7 @@ impl Proxy {
 }
 
 /// Runs the proxy until SIGTERM or SIGINT.
-pub fn run(config: Config) -> Result<(), String> {
+pub(crate) fn run(config: Config) -> Result<(), String> {
     descriptors::raise()?;
     let runtime = runtime("proxy", 2)?;
     let served = runtime.block_on(serve(config));

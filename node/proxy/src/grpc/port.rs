@@ -55,18 +55,18 @@ const ALWAYS_ALLOWED: [&str; 2] =
 
 /// The handler for the client port.
 #[derive(Clone)]
-pub struct ProxyPort {
+pub(crate) struct ProxyPort {
     proxy: Arc<Proxy>,
     http: HttpPort,
 }
 
 /// The handler for HTTP requests, on the client port and on `--metrics-addr`.
 #[derive(Clone)]
-pub struct HttpPort(Arc<HttpEndpoints>);
+pub(crate) struct HttpPort(Arc<HttpEndpoints>);
 
 impl ProxyPort {
     /// Creates a handler that passes requests other than gRPC to the HTTP handler.
-    pub fn new(proxy: Arc<Proxy>, http: HttpPort) -> Self {
+    pub(crate) fn new(proxy: Arc<Proxy>, http: HttpPort) -> Self {
         Self { proxy, http }
     }
 }
@@ -74,7 +74,7 @@ impl ProxyPort {
 impl HttpPort {
     /// Creates the handler. `profiles` enables the pprof endpoints. `forwards` sends all requests
     /// to a member instead.
-    pub fn new(proxy: &Arc<Proxy>, profiles: bool, forwards: bool) -> Self {
+    pub(crate) fn new(proxy: &Arc<Proxy>, profiles: bool, forwards: bool) -> Self {
         Self(Arc::new(HttpEndpoints { proxy: Arc::clone(proxy), profiles, forwards }))
     }
 }

@@ -37,20 +37,20 @@ const RESPONSE_BUFFER: usize = 64;
 
 /// The values of `HEADERS`, which identify a group.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct GroupKey([Option<HeaderValue>; 3]);
+pub(crate) struct GroupKey([Option<HeaderValue>; 3]);
 
 /// The inbox of each group's task.
-pub struct Groups<Event>(Mutex<HashMap<GroupKey, UnboundedSender<Event>>>);
+pub(crate) struct Groups<Event>(Mutex<HashMap<GroupKey, UnboundedSender<Event>>>);
 
 /// A stream to a member, which may still be opening.
-pub struct MemberStream<M> {
+pub(crate) struct MemberStream<M> {
     requests: UnboundedSender<Bytes>,
     events: mpsc::Receiver<StreamEvent<M>>,
     task: AbortHandle,
 }
 
 /// An event on a stream to a member.
-pub enum StreamEvent<M> {
+pub(crate) enum StreamEvent<M> {
     Message(M),
     /// The stream closed. This is the last event.
     End(Status),
@@ -62,7 +62,7 @@ impl GroupKey {
     }
 
     /// Returns the metadata to send to the member.
-    pub fn metadata(&self) -> MetadataMap {
+    pub(crate) fn metadata(&self) -> MetadataMap {
         let mut headers = HeaderMap::new();
         for (name, value) in HEADERS.into_iter().zip(&self.0) {
             if let Some(value) = value {
@@ -73,7 +73,7 @@ impl GroupKey {
     }
 
     /// Returns whether the group's streams fail when there is no leader.
-    pub fn needs_leader(&self) -> bool {
+    pub(crate) fn needs_leader(&self) -> bool {
         asks_for_leader(&self.metadata())
     }
 }
@@ -87,7 +87,7 @@ impl<Event> Default for Groups<Event> {
 impl<Event> Groups<Event> {
     /// Sends a client's first event to its group, and returns the group's inbox. For a new group,
     /// the callback spawns its task.
-    pub fn join(
+    pub(crate) fn join(
         &self,
         metadata: &MetadataMap,
         first: Event,
@@ -106,7 +106,7 @@ impl<Event> Groups<Event> {
     }
 
     /// Removes an idle group, unless an event has just arrived. Returns whether its task may exit.
-    pub fn try_remove(&self, group: &GroupKey, inbox: &UnboundedReceiver<Event>) -> bool {
+    pub(crate) fn try_remove(&self, group: &GroupKey, inbox: &UnboundedReceiver<Event>) -> bool {
         let mut groups = self.lock();
         let is_idle = inbox.is_empty();
         if is_idle {
@@ -122,7 +122,7 @@ impl<Event> Groups<Event> {
 
 impl<M: Message + Default + 'static> MemberStream<M> {
     /// Opens a stream after a pause. Requests wait until it is open.
-    pub fn open(
+    pub(crate) fn open(
         proxy: Arc<Proxy>,
         path: PathAndQuery,
         metadata: MetadataMap,
@@ -140,13 +140,13 @@ impl<M: Message + Default + 'static> MemberStream<M> {
     }
 
     /// Sends a request.
-    pub fn send(&self, request: &impl Message) {
+    pub(crate) fn send(&self, request: &impl Message) {
         // If the stream has closed, the next event reports it.
         let _ = self.requests.send(request.encode_to_vec().into());
     }
 
     /// Waits for the next event.
-    pub async fn next(&mut self) -> StreamEvent<M> {
+    pub(crate) async fn next(&mut self) -> StreamEvent<M> {
         let lost = || StreamEvent::End(Status::unavailable("the stream was closed"));
         self.events.recv().await.unwrap_or_else(lost)
     }
@@ -206,7 +206,11 @@ fn kind(status: &Status) -> StreamEnd {
 
 /// Reports the end of a stream to `reopening`. Returns the pause until the next attempt, or none
 /// if the clients' streams fail with `status`.
-pub fn retry_after(reopening: &mut Reopening, status: &Status, members: usize) -> Option<Ticks> {
+pub(crate) fn retry_after(
+    reopening: &mut Reopening,
+    status: &Status,
+    members: usize,
+) -> Option<Ticks> {
     match kind(status) {
         StreamEnd::Lost if status.message() != NO_LEADER => Some(reopening.disconnected()),
         end @ (StreamEnd::Lost | StreamEnd::Refused) => reopening.ended(end, members),
@@ -214,7 +218,7 @@ pub fn retry_after(reopening: &mut Reopening, status: &Status, members: usize) -
 }
 
 /// Waits for the next event, or forever if there is no stream.
-pub async fn next<M: Message + Default + 'static>(
+pub(crate) async fn next<M: Message + Default + 'static>(
     member: Option<&mut MemberStream<M>>,
 ) -> StreamEvent<M> {
     match member {

@@ -10,7 +10,7 @@ use quorate_common::url::Url;
 
 /// The targets for one protocol. They share a TLS client, which outlives every connection, so the
 /// previous certificates stay in use while their files are invalid.
-pub struct Targets {
+pub(crate) struct Targets {
     options: Options,
     /// Whether an address without a scheme uses TLS.
     is_secure: bool,
@@ -22,7 +22,7 @@ pub struct Targets {
 
 impl Targets {
     /// Checks the endpoints in `settings`, and loads the certificates if one of them uses TLS.
-    pub fn new(settings: &Settings, protocol: &'static [u8]) -> Result<Self, String> {
+    pub(crate) fn new(settings: &Settings, protocol: &'static [u8]) -> Result<Self, String> {
         let options = settings.tls.clone();
         let targets =
             Self { options, is_secure: settings.is_secure, protocol, tls: Mutex::default() };
@@ -32,7 +32,7 @@ impl Targets {
         Ok(targets)
     }
 
-    pub fn get(&self, address: &str) -> Result<DialTarget, String> {
+    pub(crate) fn get(&self, address: &str) -> Result<DialTarget, String> {
         let url = Url::of_endpoint(address, self.is_secure)?;
         let tls = url.is_secure().then(|| self.tls()).transpose()?;
         Ok(DialTarget { url, tls })

@@ -52,14 +52,14 @@ const HOP_BY_HOP_HEADERS: [&str; 7] = [
 /// uses up one stream window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
-pub static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
+pub(crate) static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
 /// The key that health checks read. It need not exist.
-pub const HEALTH_KEY: &str = "a";
+pub(crate) const HEALTH_KEY: &str = "a";
 /// How long a member has for the read that checks it. Its own timeout is longer.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The members, and the connections to them.
-pub struct Upstream {
+pub(crate) struct Upstream {
     endpoints: Mutex<Endpoints>,
     channels: Mutex<BTreeMap<Arc<str>, Channel>>,
     /// Held by the caller that is waiting for a dial.
@@ -76,7 +76,7 @@ pub struct Upstream {
 
 /// Message size limits, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct MessageLimits {
+pub(crate) struct MessageLimits {
     /// To a member.
     pub send: usize,
     /// From a member.
@@ -121,7 +121,7 @@ impl Drop for PendingCall<'_> {
 impl Upstream {
     /// Creates a client for the endpoints in `settings`. A failed member becomes eligible again
     /// after `pause`.
-    pub fn new(
+    pub(crate) fn new(
         settings: Settings,
         limits: MessageLimits,
         pause: Duration,
@@ -144,12 +144,12 @@ impl Upstream {
     }
 
     /// Returns the endpoints in list order.
-    pub fn endpoints(&self) -> Vec<Endpoint> {
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
         lock(&self.endpoints).iter().cloned().collect()
     }
 
     /// Opens an HTTP/1 connection to the current member, failing over if necessary.
-    pub async fn connect_http(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
+    pub(crate) async fn connect_http(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
         let (mut tried, mut reason) = (Vec::new(), "no endpoints available".to_owned());
         loop {
             let Some(address) = lock(&self.endpoints).next_sticky(&tried) else {
@@ -168,7 +168,7 @@ impl Upstream {
     }
 
     /// Replaces the endpoints. Connections to removed ones close after their last call.
-    pub fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
+    pub(crate) fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
         let known = self.endpoints();
         for new in endpoints.iter().filter(|new| known.iter().all(|it| it.address != new.address)) {
             tracing::info!(address = &*new.address, "added an endpoint from the member list");
@@ -179,14 +179,14 @@ impl Upstream {
 
     /// Rejects a message that exceeds the given maximum or the send limit, with the error text of
     /// etcd's client.
-    pub fn check_size(&self, bytes: usize, max: usize) -> Result<(), Status> {
+    pub(crate) fn check_size(&self, bytes: usize, max: usize) -> Result<(), Status> {
         let max = max.min(self.limits.send);
         let reason = || format!("trying to send message larger than max ({bytes} vs. {max})");
         if bytes > max { Err(Status::resource_exhausted(reason())) } else { Ok(()) }
     }
 
     /// Makes a unary call. Only a read-only call is retried when its outcome is unknown.
-    pub async fn unary(
+    pub(crate) async fn unary(
         &self,
         path: &PathAndQuery,
         metadata: &MetadataMap,
@@ -201,7 +201,7 @@ impl Upstream {
     }
 
     /// Makes a server-streaming call.
-    pub async fn server_streaming(
+    pub(crate) async fn server_streaming(
         &self,
         path: &PathAndQuery,
         metadata: &MetadataMap,
@@ -215,7 +215,7 @@ impl Upstream {
 
     /// Opens a bidirectional stream to one member. After a failure, the caller retries to reach the
     /// next one.
-    pub async fn streaming(
+    pub(crate) async fn streaming(
         &self,
         path: &PathAndQuery,
         metadata: &MetadataMap,
@@ -240,13 +240,13 @@ impl Upstream {
     }
 
     /// Records why a stream closed, so that the next one can avoid a failed member.
-    pub fn stream_ended(&self, address: &Arc<str>, status: &Status) {
+    pub(crate) fn stream_ended(&self, address: &Arc<str>, status: &Status) {
         self.record_failure(address, classify(status));
     }
 
     /// Returns once another member serves instead of `address`. A partitioned member keeps the
     /// streams open that require no leader, but sends them nothing.
-    pub async fn left(&self, address: &Arc<str>) {
+    pub(crate) async fn left(&self, address: &Arc<str>) {
         let is_other =
             |serving: &Option<Arc<str>>| serving.as_ref().is_some_and(|it| it != address);
         // This cannot fail, because `self` has the sender.
@@ -254,7 +254,7 @@ impl Upstream {
     }
 
     /// Leaves a member that does not serve, even if no client waits for its error. Never returns.
-    pub async fn check_after_abandoned_calls(&self) {
+    pub(crate) async fn check_after_abandoned_calls(&self) {
         loop {
             let Some(due) = lock(&self.endpoints).check_due_at() else {
                 self.has_abandoned_call.notified().await;

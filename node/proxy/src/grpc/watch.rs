@@ -41,10 +41,10 @@ const REQUEST_OVERHEAD: usize = 64;
 const MAX_REQUEST_BYTES: usize = RequestLimits::OVERHEAD;
 
 /// The shared watch streams.
-pub type WatchGroups = Groups<FromClient>;
+pub(crate) type WatchGroups = Groups<FromClient>;
 
 /// An event on a client's stream.
-pub enum FromClient {
+pub(crate) enum FromClient {
     Open(StreamId, Queue),
     Request(StreamId, RequestUnion),
     Read(StreamId, usize),
@@ -58,10 +58,10 @@ type QueuedResponse = Result<(WatchResponse, usize), Status>;
 type Queue = UnboundedSender<QueuedResponse>;
 
 /// The handler for `Watch`.
-pub struct Watch(pub Arc<Proxy>);
+pub(crate) struct Watch(pub Arc<Proxy>);
 
 /// The response stream of one client.
-pub struct Messages {
+pub(crate) struct Messages {
     stream: StreamId,
     queue: UnboundedReceiver<QueuedResponse>,
     group: UnboundedSender<FromClient>,
@@ -95,7 +95,7 @@ fn open(proxy: &Arc<Proxy>, metadata: &MetadataMap) -> Messages {
 }
 
 /// Returns whether a request to watch `key` gets a response.
-pub async fn can_watch(proxy: &Arc<Proxy>, key: &'static str) -> bool {
+pub(crate) async fn can_watch(proxy: &Arc<Proxy>, key: &'static str) -> bool {
     let mut messages = open(proxy, &MetadataMap::new());
     let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
     let request = RequestUnion::CreateRequest(create);

@@ -45,7 +45,7 @@ pub struct JwtOptions {
 }
 
 /// Signs and verifies tokens.
-pub struct Jwt {
+pub(crate) struct Jwt {
     method: String,
     ttl: Duration,
     key: Key,
@@ -147,13 +147,13 @@ impl JwtOptions {
 
 impl Jwt {
     /// Reads the keys.
-    pub fn new(options: &JwtOptions, cluster: ClusterId) -> Result<Self, String> {
+    pub(crate) fn new(options: &JwtOptions, cluster: ClusterId) -> Result<Self, String> {
         let (method, key) = (options.method.clone(), options.key()?);
         Ok(Self { method, ttl: options.ttl, key, cluster: cluster.to_string() })
     }
 
     /// Issues a token, or returns `None` if there is no private key.
-    pub fn sign(&self, login: &Login) -> Option<String> {
+    pub(crate) fn sign(&self, login: &Login) -> Option<String> {
         let header = json!({ "alg": self.method, "typ": "JWT" });
         let (user, revision) = (&*login.user, login.revision.unwrap_or(0));
         let expiry = (SystemTime::now() + self.ttl).duration_since(UNIX_EPOCH).ok()?.as_secs();
@@ -165,7 +165,7 @@ impl Jwt {
     }
 
     /// Returns the token's user and auth revision, if the token is valid.
-    pub fn verify(&self, token: &str) -> Option<Login> {
+    pub(crate) fn verify(&self, token: &str) -> Option<Login> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let part = |text: &str| serde_json::from_slice::<Value>(&BASE64.decode(text).ok()?).ok();

@@ -26,8 +26,8 @@ use quorate_core::types::{ClusterId, Index, Ticks};
 
 use crate::error::{Classify, Error, ErrorKind};
 
-pub use self::jwt::{Jwt, JwtOptions};
-pub use self::passwords::{PasswordCheck, Passwords};
+pub(crate) use self::jwt::{Jwt, JwtOptions};
+pub(crate) use self::passwords::{PasswordCheck, Passwords};
 
 /// The number of random letters in a simple token, which has the form `<letters>.<index>`.
 const TOKEN_LETTERS: usize = 16;
@@ -46,7 +46,7 @@ pub struct Options {
 }
 
 /// Extracts credentials from requests, and issues tokens.
-pub struct Authenticator {
+pub(crate) struct Authenticator {
     jwt: Option<Jwt>,
     tokens: Mutex<(Tokens, Instant)>,
     /// Checks and hashes passwords.
@@ -57,11 +57,11 @@ pub struct Authenticator {
 }
 
 /// A simple token, which the client receives once its authentication entry is applied.
-pub struct SimpleToken(String);
+pub(crate) struct SimpleToken(String);
 
 impl Authenticator {
     /// Creates an authenticator, loading the JWT keys if there are any.
-    pub fn new(options: &Options, cluster: ClusterId) -> Result<Self, Error> {
+    pub(crate) fn new(options: &Options, cluster: ClusterId) -> Result<Self, Error> {
         let ttl = u64::try_from(options.ttl.as_millis()).unwrap_or(u64::MAX / 2);
         Ok(Self {
             jwt: options
@@ -78,7 +78,7 @@ impl Authenticator {
     }
 
     /// Records whether authentication is enabled in `store`.
-    pub fn update_enabled(&self, store: &Store) {
+    pub(crate) fn update_enabled(&self, store: &Store) {
         let is_enabled = store.auth().is_enabled();
         let was_enabled = self.enabled.swap(is_enabled, Ordering::Relaxed);
         if is_enabled && !was_enabled && self.jwt.is_none() {
@@ -90,24 +90,24 @@ impl Authenticator {
     }
 
     /// Whether authentication is enabled, as of the last applied entry.
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.enabled.load(Ordering::Relaxed)
     }
 
     /// Registers newly issued simple tokens.
-    pub fn add_tokens(&self, logins: Vec<(TokenId, Login)>) {
+    pub(crate) fn add_tokens(&self, logins: Vec<(TokenId, Login)>) {
         if !logins.is_empty() {
             self.with_tokens(|tokens| tokens.learn(logins));
         }
     }
 
     /// Returns the user that a simple token was issued to.
-    pub fn lookup_token(&self, token: &TokenId) -> Option<Login> {
+    pub(crate) fn lookup_token(&self, token: &TokenId) -> Option<Login> {
         self.with_tokens(|tokens| tokens.authenticate(token))
     }
 
     /// Extracts the credentials of a request. A token takes precedence over a certificate.
-    pub fn credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
+    pub(crate) fn credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
         if let Some(token) = headers.get("token").or_else(|| headers.get("authorization")) {
             let token = token.to_str().unwrap_or_default();
             return self.parse_token(token.strip_prefix("Bearer ").unwrap_or(token));
@@ -118,7 +118,7 @@ impl Authenticator {
     }
 
     /// Generates a simple token and its hash. Returns `None` if JWTs are in use.
-    pub fn new_token(&self) -> Result<Option<(SimpleToken, TokenId)>, String> {
+    pub(crate) fn new_token(&self) -> Result<Option<(SimpleToken, TokenId)>, String> {
         if self.jwt.is_some() {
             return Ok(None);
         }
@@ -137,7 +137,7 @@ impl Authenticator {
     }
 
     /// Issues a JWT for an authenticated user.
-    pub fn sign(&self, login: &Login) -> Result<String, RequestError> {
+    pub(crate) fn sign(&self, login: &Login) -> Result<String, RequestError> {
         self.jwt.as_ref().and_then(|jwt| jwt.sign(login)).ok_or(RequestError::VerifyOnly)
     }
 
@@ -165,7 +165,7 @@ impl Authenticator {
 
 impl SimpleToken {
     /// Formats the token for the client, appending the index of its authentication entry.
-    pub fn text(mut self, index: Index) -> String {
+    pub(crate) fn text(mut self, index: Index) -> String {
         // Writing to a string does not fail.
         let _ = write!(self.0, ".{index}");
         self.0

@@ -23,7 +23,7 @@ const MAX_PASSWORD_LEN: usize = 72;
 
 /// Hashes passwords, and queues authentication attempts.
 #[derive(Clone)]
-pub struct Passwords(Arc<Shared>);
+pub(crate) struct Passwords(Arc<Shared>);
 
 struct Shared {
     queue: Mutex<Queue>,
@@ -51,7 +51,7 @@ enum Turn {
 }
 
 /// A password that a client has sent.
-pub struct PasswordCheck {
+pub(crate) struct PasswordCheck {
     /// The client's address.
     pub from: Option<IpAddr>,
     /// The name of the user.
@@ -69,7 +69,7 @@ struct QueuedAttempt<'a> {
 
 impl Passwords {
     /// Creates an empty queue. `cost` is the bcrypt work factor for new hashes.
-    pub fn new(cost: u32) -> Self {
+    pub(crate) fn new(cost: u32) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let queue = Queue {
             scheduler: AuthQueue::new(cores / 2),
@@ -85,7 +85,7 @@ impl Passwords {
     }
 
     /// Hashes a new password.
-    pub async fn hash(&self, password: String) -> Result<String, Status> {
+    pub(crate) async fn hash(&self, password: String) -> Result<String, Status> {
         if password.len() > MAX_PASSWORD_LEN {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
@@ -96,7 +96,7 @@ impl Passwords {
     }
 
     /// Verifies a password against `hash`. Without a hash, takes equally long and returns false.
-    pub async fn check(
+    pub(crate) async fn check(
         &self,
         check: &PasswordCheck,
         hash: Option<&PasswordHash>,

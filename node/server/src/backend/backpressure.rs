@@ -35,7 +35,7 @@ const MAX_UNMERGED_TABLES: usize = 200;
 const MERGE_TIMEOUT: Ticks = Ticks::from_millis(1500);
 
 /// Returns the strategy that selects tables to merge.
-pub fn merge_strategy() -> Arc<Leveled> {
+pub(crate) fn merge_strategy() -> Arc<Leveled> {
     Arc::new(Leveled::default().with_l0_threshold(L0_THRESHOLD))
 }
 

@@ -24,13 +24,13 @@ use super::reader::TableReader;
 use super::{KEYSPACE, journal, stray};
 
 const VERSION: &str = "version";
-pub const KEYSPACES: &str = "keyspaces";
+pub(crate) const KEYSPACES: &str = "keyspaces";
 /// The name of `keyspaces` while it is being removed.
 const TRASH: &str = "keyspaces.removing";
 const CURRENT: &str = "current";
-pub const TABLES: &str = "tables";
+pub(crate) const TABLES: &str = "tables";
 /// The keyspace in which fjall records the names and IDs of the others.
-pub const CATALOG: u64 = 0;
+pub(crate) const CATALOG: u64 = 0;
 
 /// The content of the file `version`.
 const FORMAT: [u8; 4] = *b"FJL\x03";
@@ -40,7 +40,7 @@ const XXH3: u8 = 0;
 const THREADS: usize = 4;
 
 /// A table as the manifest lists it.
-pub struct ListedTable {
+pub(crate) struct ListedTable {
     number: u64,
     pub checksum: u128,
     /// Added to the sequence number of every row.
@@ -49,16 +49,16 @@ pub struct ListedTable {
 
 impl ListedTable {
     /// Returns the table's path within the directory `keyspace`.
-    pub fn path(&self, keyspace: &Path) -> PathBuf {
+    pub(crate) fn path(&self, keyspace: &Path) -> PathBuf {
         keyspace.join(TABLES).join(self.number.to_string())
     }
 }
 
 /// Tables with disjoint key ranges, in key order.
-pub type Run = Vec<ListedTable>;
+pub(crate) type Run = Vec<ListedTable>;
 
 /// The result of [`check`].
-pub enum Checked {
+pub(crate) enum Checked {
     /// This file or directory is missing: a crash interrupted the creation of the backend, or its
     /// data is lost.
     Missing(PathBuf),
@@ -69,7 +69,7 @@ pub enum Checked {
 }
 
 /// Verifies the checksums of the manifests and tables in use, and ignores all other files.
-pub fn check(store: &Path) -> Result<Checked, StorageError> {
+pub(crate) fn check(store: &Path) -> Result<Checked, StorageError> {
     let keyspaces = store.join(KEYSPACES);
     if !exists(&keyspaces)? || list(&keyspaces)?.is_empty() {
         return Ok(Checked::Missing(keyspaces));
@@ -101,13 +101,13 @@ fn find_keyspace_id(catalog: &Path, runs: &[Run]) -> Result<Option<u64>, Storage
 }
 
 /// Whether a directory contains any part of a backend, rather than nothing or only stray files.
-pub fn has_backend(store: &Path) -> io::Result<bool> {
+pub(crate) fn has_backend(store: &Path) -> io::Result<bool> {
     let has = |name| store.join(name).try_exists();
     Ok(has(VERSION)? || has(KEYSPACES)? || store.exists() && !journal::list(store)?.is_empty())
 }
 
 /// Removes the remaining files of an empty backend, which would keep fjall from creating a new one.
-pub fn clear(store: &Path) -> io::Result<()> {
+pub(crate) fn clear(store: &Path) -> io::Result<()> {
     stray::move_aside(store, None)?;
     remove_tables(store)?;
     let mut files = journal::list(store)?.into_iter().chain([store.join(VERSION)]);
@@ -115,7 +115,7 @@ pub fn clear(store: &Path) -> io::Result<()> {
 }
 
 /// Removes all tables. Their directory is renamed first, so a crash never leaves only some.
-pub fn remove_tables(store: &Path) -> io::Result<()> {
+pub(crate) fn remove_tables(store: &Path) -> io::Result<()> {
     let (keyspaces, trash) = (store.join(KEYSPACES), store.join(TRASH));
     remove_leftovers(store);
     if keyspaces.exists() {
@@ -126,7 +126,7 @@ pub fn remove_tables(store: &Path) -> io::Result<()> {
 
 /// Removes the temporary directories of a killed process. Earlier releases used `store.check`, which
 /// belongs to root if `utl` created it.
-pub fn remove_leftovers(store: &Path) {
+pub(crate) fn remove_leftovers(store: &Path) {
     for directory in [store.join(TRASH), store.with_extension("check")] {
         if let Err(error) = remove_all_if_there(&directory) {
             tracing::warn!("cannot remove the unused {}: {error}", directory.display());
@@ -146,7 +146,7 @@ fn check_format(version: &Path) -> Result<(), StorageError> {
 
 /// Removes the tables that are not in the manifest, as fjall does on open. A failed merge leaves
 /// them behind.
-pub fn remove_unlisted(store: &Path) -> Result<(), StorageError> {
+pub(crate) fn remove_unlisted(store: &Path) -> Result<(), StorageError> {
     let Checked::Keyspace { directory, runs, .. } = check(store)? else { return Ok(()) };
     sync_directory(&directory)?; // An older manifest may list them, and must not reappear.
     let listed: BTreeSet<_> = runs.iter().flatten().map(|table| table.path(&directory)).collect();
@@ -269,7 +269,7 @@ fn exists(path: &Path) -> Result<bool, StorageError> {
 }
 
 /// Parses a number as fjall writes it in file names: without a sign or leading zeros.
-pub fn parse_number(digits: &str) -> Option<u64> {
+pub(crate) fn parse_number(digits: &str) -> Option<u64> {
     digits.parse().ok().filter(|number: &u64| number.to_string() == digits)
 }
 

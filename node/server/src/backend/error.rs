@@ -70,7 +70,7 @@ impl fmt::Display for StorageError {
 impl std::error::Error for StorageError {}
 
 /// Returns the remedy for corruption in `path`, which is under a data directory's `member/`.
-pub fn salvage_advice(path: &Path) -> String {
+pub(crate) fn salvage_advice(path: &Path) -> String {
     let root = path.ancestors().find(|path| path.ends_with("member")).and_then(Path::parent);
     format!(
         "if no other member has the data, save what is readable from the stopped member with \
@@ -83,7 +83,7 @@ pub fn salvage_advice(path: &Path) -> String {
 const PROBE_BYTES: usize = 1 << 20;
 
 /// Stops the member after a failed backend write.
-pub fn fail_write(path: &Path, error: &StorageError) -> ! {
+pub(crate) fn fail_write(path: &Path, error: &StorageError) -> ! {
     let advice = match error {
         StorageError::Corrupt(_) => format!("; {}", salvage_advice(path)),
         StorageError::Failed(_) => String::new(),

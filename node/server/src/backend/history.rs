@@ -26,26 +26,26 @@ use crate::error::ErrorKind;
 use crate::supervisor::fail;
 
 /// The superseded values that stay in memory: enough for watchers that lag a little.
-pub const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
+pub(crate) const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
 /// The cache of an offline tool, and of a snapshot until it is installed.
-pub const SMALL_CACHE: u64 = 8 << 20;
+pub(crate) const SMALL_CACHE: u64 = 8 << 20;
 
 /// A read returns no further record after this many bytes.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 /// Sorts after every record.
-pub const END: Revision = Revision { main: i64::MAX, sub: u32::MAX };
+pub(crate) const END: Revision = Revision { main: i64::MAX, sub: u32::MAX };
 
 /// The result of [`Archive::read`].
-pub type Records = Vec<(Revision, Bytes)>;
+pub(crate) type Records = Vec<(Revision, Bytes)>;
 
 /// On-disk storage that records can be read from.
-pub trait Source: Send + Sync {
+pub(crate) trait Source: Send + Sync {
     /// Reads as [`Archive::read`] does.
     fn read(&self, from: Revision, max: usize) -> Result<Records, StorageError>;
 }
 
 /// The evicted values of one store. A store that replaces it gets its own.
-pub struct History {
+pub(crate) struct History {
     source: Mutex<Arc<(PathBuf, Box<dyn Source>)>>,
     written: AtomicI64,
     spilled: OnceLock<Spilled>,
@@ -53,7 +53,11 @@ pub struct History {
 
 impl History {
     /// Makes `store` read from `source`, which has all its records. `path` is for errors.
-    pub fn attach(store: &mut Store, path: &Path, source: impl Source + 'static) -> Arc<Self> {
+    pub(crate) fn attach(
+        store: &mut Store,
+        path: &Path,
+        source: impl Source + 'static,
+    ) -> Arc<Self> {
         let source = Mutex::new(Arc::new((path.to_owned(), Box::new(source) as _)));
         let written = AtomicI64::new(store.revision());
         let history = Arc::new(Self { source, written, spilled: OnceLock::new() });
@@ -62,17 +66,17 @@ impl History {
     }
 
     /// Lets the store retain values for slow readers, in the same directory as `sibling`.
-    pub fn spill_beside(&self, sibling: &Path) {
+    pub(crate) fn spill_beside(&self, sibling: &Path) {
         self.spilled.get_or_init(|| Spilled::beside(sibling));
     }
 
     /// Switches to another source with the same records.
-    pub fn move_to(&self, path: &Path, source: impl Source + 'static) {
+    pub(crate) fn move_to(&self, path: &Path, source: impl Source + 'static) {
         *self.source.lock() = Arc::new((path.to_owned(), Box::new(source)));
     }
 
     /// Records that the source has every record up to `revision`.
-    pub fn set_written(&self, revision: i64) {
+    pub(crate) fn set_written(&self, revision: i64) {
         self.written.store(revision, Ordering::Release);
     }
 
@@ -121,7 +125,7 @@ impl Source for Keyspace {
 }
 
 /// Collects the key-values among the first `max` of `rows`. Tombstones are always in memory.
-pub fn first_records<T: AsRef<[u8]> + Into<Bytes>, E>(
+pub(crate) fn first_records<T: AsRef<[u8]> + Into<Bytes>, E>(
     rows: impl Iterator<Item = Result<(T, T), E>>,
     max: usize,
 ) -> Result<Records, E> {

@@ -25,23 +25,23 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::check::parse_number;
 
-pub const START: u8 = 1;
-pub const ITEM: u8 = 2;
-pub const END: u8 = 3;
-pub const CLEAR: u8 = 4;
-pub const TRAILER: [u8; 4] = *b"FJL\x03";
+pub(crate) const START: u8 = 1;
+pub(crate) const ITEM: u8 = 2;
+pub(crate) const END: u8 = 3;
+pub(crate) const CLEAR: u8 = 4;
+pub(crate) const TRAILER: [u8; 4] = *b"FJL\x03";
 
 const VALUE: u8 = 0;
 const TOMBSTONE: u8 = 1;
 const PLAIN: u8 = 0;
-pub const ITEM_HEAD: usize = 20;
+pub(crate) const ITEM_HEAD: usize = 20;
 
 /// The size of a read in bytes.
 const BLOCK: usize = 64 << 10;
 
 /// The result of reading a journal.
 #[derive(Debug)]
-pub struct Journal {
+pub(crate) struct Journal {
     path: PathBuf,
     /// The offset of the end of the last valid batch.
     valid_len: u64,
@@ -53,7 +53,7 @@ pub struct Journal {
 
 /// Changes that fjall has made atomically.
 #[derive(Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// fjall's sequence number, which increases with each batch. No checksum covers it.
     pub number: u64,
     /// The changes, in order.
@@ -62,7 +62,7 @@ pub struct Batch {
 
 /// A change of one keyspace.
 #[derive(Debug)]
-pub struct Change {
+pub(crate) struct Change {
     /// fjall's keyspace ID.
     pub keyspace: u64,
     /// The key and its new value, which is absent for a deletion. `None` clears the keyspace.
@@ -70,7 +70,7 @@ pub struct Change {
 }
 
 /// The fields before an item's key and value.
-pub struct ItemHead {
+pub(crate) struct ItemHead {
     pub keyspace: u64,
     /// The lengths of the key and the value.
     pub key: u64,
@@ -79,7 +79,7 @@ pub struct ItemHead {
 }
 
 impl ItemHead {
-    pub fn parse(head: [u8; ITEM_HEAD]) -> Option<Self> {
+    pub(crate) fn parse(head: [u8; ITEM_HEAD]) -> Option<Self> {
         let [kind @ (VALUE | TOMBSTONE), PLAIN, rest @ ..] = head else { return None };
         let number = |from: usize, to: usize| {
             rest[from..to].iter().rev().fold(0, |checksum, byte| checksum << 8 | u64::from(*byte))
@@ -100,7 +100,7 @@ enum Stop {
 }
 
 /// Lists the journals in a directory, oldest first.
-pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut journals = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -116,7 +116,7 @@ pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
 impl Journal {
     /// Reads a journal and calls `each` for every valid batch. `last` tracks the previous sequence
     /// number across journals.
-    pub fn read(
+    pub(crate) fn read(
         path: PathBuf,
         last: &mut Option<u64>,
         mut each: impl FnMut(Batch),
@@ -148,12 +148,12 @@ impl Journal {
     }
 
     /// Returns the journal's path if it contains a clear.
-    pub fn path_if_clears(&self) -> Option<&Path> {
+    pub(crate) fn path_if_clears(&self) -> Option<&Path> {
         self.clears.then_some(&self.path)
     }
 
     /// Truncates the journal after its last valid batch.
-    pub fn truncate(&self) -> io::Result<()> {
+    pub(crate) fn truncate(&self) -> io::Result<()> {
         let Some(corruption) = self.corruption else { return Ok(()) };
         let (path, valid_len) = (self.path.display(), self.valid_len);
         tracing::warn!(
@@ -165,7 +165,7 @@ impl Journal {
     }
 
     /// Describes any invalid data after the last valid batch, with its file and offset.
-    pub fn corruption(&self) -> Option<String> {
+    pub(crate) fn corruption(&self) -> Option<String> {
         let lost = "data follows a zeroed region";
         let corruption =
             self.corruption.or_else(|| self.has_trailing_data().ok()?.then_some(lost))?;
@@ -188,7 +188,7 @@ impl Journal {
 
 /// Rewrites the valid batches of the newest journal in place, and syncs it. A page that the kernel
 /// failed to write stays readable in the cache, and no later fsync reports the error.
-pub fn rewrite_newest(directory: &Path) -> io::Result<()> {
+pub(crate) fn rewrite_newest(directory: &Path) -> io::Result<()> {
     let Some(path) = list(directory)?.pop() else { return Ok(()) };
     let Journal { path, valid_len, .. } = Journal::read(path, &mut None, drop)?;
     let file = OpenOptions::new().read(true).write(true).open(path)?;

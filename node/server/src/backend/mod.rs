@@ -39,14 +39,14 @@
 
 mod backpressure;
 mod check;
-pub mod error;
+pub(crate) mod error;
 mod history;
 mod journal;
 mod reader;
 mod recover;
-pub mod salvage;
+pub(crate) mod salvage;
 mod snapshot;
-pub mod space;
+pub(crate) mod space;
 mod spill;
 mod stray;
 mod tables;
@@ -67,12 +67,13 @@ use quorate_core::types::ClusterId;
 
 use crate::descriptors::{retry, wait_for_free_descriptors};
 
-pub use self::check::{clear as clear_store, has_backend, remove_tables, remove_unlisted};
-pub use self::error::StorageError;
-pub use self::history::{History, RECENT, SMALL_CACHE};
-pub use self::recover::Recovery;
-pub use self::snapshot::{attach as attach_snapshot, read as read_snapshot};
-pub use self::tables::Tables;
+pub(crate) use self::check::clear as clear_store;
+pub(crate) use self::check::{has_backend, remove_tables, remove_unlisted};
+pub(crate) use self::error::StorageError;
+pub(crate) use self::history::{History, RECENT, SMALL_CACHE};
+pub(crate) use self::recover::Recovery;
+pub(crate) use self::snapshot::{attach as attach_snapshot, read as read_snapshot};
+pub(crate) use self::tables::Tables;
 
 /// The name of fjall's keyspace. It is part of the format.
 const KEYSPACE: &str = "state";
@@ -92,7 +93,7 @@ const MAX_SEALED_MEMTABLES: usize = 3;
 const CREATE_BATCH_BYTES: usize = 256 << 10;
 
 /// An open database.
-pub struct Storage {
+pub(crate) struct Storage {
     pub path: PathBuf,
     pub database: Database,
     pub rows: Keyspace,
@@ -125,7 +126,11 @@ impl Storage {
 
     /// Creates a backend with the contents of `store` in an empty directory. The rows come in key
     /// order, so they are written straight to tables, without a journal or a memtable.
-    pub fn create(path: &Path, cluster: ClusterId, store: &Store) -> Result<(), StorageError> {
+    pub(crate) fn create(
+        path: &Path,
+        cluster: ClusterId,
+        store: &Store,
+    ) -> Result<(), StorageError> {
         // Without fjall's worker, all I/O happens on this thread, which then gets every error.
         let mut storage = Self::open_with(builder(path).worker_threads_unchecked(0), path)?;
         let (mut refill, _) = Refill::begin(cluster); // There is nothing to clear.
@@ -147,12 +152,12 @@ impl Storage {
     }
 
     /// Returns a handle for measuring and defragmenting the tables.
-    pub fn tables(&self) -> Tables {
+    pub(crate) fn tables(&self) -> Tables {
         Tables::new(self.path.clone(), self.rows.clone())
     }
 
     /// Merges all tables of a stopped member.
-    pub fn defragment(&self) -> Result<(), StorageError> {
+    pub(crate) fn defragment(&self) -> Result<(), StorageError> {
         // Flush here instead of waiting for fjall's worker, whose failure would go unnoticed.
         self.rows.rotate_memtable()?;
         self.flush_sealed()?;
@@ -160,7 +165,7 @@ impl Storage {
     }
 
     /// Replaces all rows by those of a received snapshot.
-    pub fn refill(&mut self, cluster: ClusterId, file: &Path) -> Result<(), StorageError> {
+    pub(crate) fn refill(&mut self, cluster: ClusterId, file: &Path) -> Result<(), StorageError> {
         for_each_refill_step(cluster, file, |step| self.step(step))
     }
 
@@ -195,14 +200,14 @@ impl Storage {
     }
 
     /// Writes a batch atomically. It bypasses the journal if it is large or the journal may stall.
-    pub fn write_batch(&self, batch: Vec<Row>, is_large: bool) -> Result<(), StorageError> {
+    pub(crate) fn write_batch(&self, batch: Vec<Row>, is_large: bool) -> Result<(), StorageError> {
         let is_table = is_large || self.may_halt_journal();
         if is_table { self.write_table(batch) } else { self.write(batch) }
     }
 
     /// Writes a batch atomically to the journal. It survives a process crash, but needs a sync to
     /// survive a power failure.
-    pub fn write(&self, batch: Vec<Row>) -> Result<(), StorageError> {
+    pub(crate) fn write(&self, batch: Vec<Row>) -> Result<(), StorageError> {
         self.wait_to_write_journal()?;
         let mut rows = self.database.batch().durability(Some(PersistMode::Buffer));
         for row in batch {
@@ -222,7 +227,7 @@ impl Storage {
 
     /// Writes a batch atomically as its own table, bypassing the journal. It is durable after the
     /// next sync.
-    pub fn write_table(&self, mut batch: Vec<Row>) -> Result<(), StorageError> {
+    pub(crate) fn write_table(&self, mut batch: Vec<Row>) -> Result<(), StorageError> {
         if self.journal_with_clear.as_ref().is_some_and(|journal| journal.exists()) {
             return self.write(batch); // Replaying the clear would remove the table.
         }
@@ -247,12 +252,12 @@ impl Storage {
     }
 
     /// Returns the bytes that fjall replayed from its journals. Valid only before the first write.
-    pub fn replayed_bytes(&self) -> u64 {
+    pub(crate) fn replayed_bytes(&self) -> u64 {
         self.database.write_buffer_size()
     }
 
     /// Starts flushing the active memtable to a table.
-    pub fn flush(&self) -> Result<(), StorageError> {
+    pub(crate) fn flush(&self) -> Result<(), StorageError> {
         wait_for_free_descriptors(&self.path);
         if self.rows.tree.sealed_memtable_count() >= MAX_SEALED_MEMTABLES {
             self.flush_sealed()?; // One more would halt all writes.
@@ -271,12 +276,12 @@ impl Storage {
 
     /// Rewrites and syncs the newest journal. An earlier process's writes may exist only in the
     /// page cache, and the kernel does not retry them after a failed fsync.
-    pub fn rewrite_journal(&self) -> Result<(), StorageError> {
+    pub(crate) fn rewrite_journal(&self) -> Result<(), StorageError> {
         journal::rewrite_newest(&self.path)?;
         self.sync()
     }
 
-    pub fn sync(&self) -> Result<(), StorageError> {
+    pub(crate) fn sync(&self) -> Result<(), StorageError> {
         Ok(self.database.persist(PersistMode::SyncAll)?)
     }
 }
@@ -328,4 +333,4 @@ fn builder(path: &Path) -> DatabaseBuilder<Database> {
 }
 
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;

@@ -18,13 +18,13 @@ use super::error::StorageError;
 const CACHE: u64 = 256 << 10;
 
 /// The tables of a keyspace, open for reading.
-pub struct TableReader {
+pub(crate) struct TableReader {
     runs: Vec<Vec<Table>>,
 }
 
 impl TableReader {
     /// Opens the tables that the manifest of the directory `keyspace` lists.
-    pub fn open(keyspace: &Path, runs: &[Run]) -> Result<Self, StorageError> {
+    pub(crate) fn open(keyspace: &Path, runs: &[Run]) -> Result<Self, StorageError> {
         let cache = Arc::new(Cache::with_capacity_bytes(CACHE));
         let files = Arc::new(DescriptorTable::new(super::cached_tables()));
         let open = |table: &ListedTable| {
@@ -45,17 +45,17 @@ impl TableReader {
     }
 
     /// Returns the highest sequence number in any table.
-    pub fn last_batch(&self) -> Option<u64> {
+    pub(crate) fn last_batch(&self) -> Option<u64> {
         self.runs.iter().flatten().map(Table::get_highest_seqno).max()
     }
 
     /// Returns the total size of the tables.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.runs.iter().flatten().map(|table| table.metadata.file_size).sum()
     }
 
     /// Returns the current rows in `from..=to`, in key order.
-    pub fn range(
+    pub(crate) fn range(
         &self,
         from: &[u8],
         to: &[u8],

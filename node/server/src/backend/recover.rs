@@ -43,7 +43,7 @@ const BATCH_BYTES: usize = 512 << 10;
 type RowResult = Result<(Bytes, Bytes), StorageError>;
 
 /// A backend that has not been opened for writing yet.
-pub struct Recovery {
+pub(crate) struct Recovery {
     path: PathBuf,
     /// `None` if the backend is empty.
     rows: Option<Arc<Rows>>,
@@ -74,7 +74,7 @@ struct JournalRows {
 
 impl Recovery {
     /// Reads the files in a directory.
-    pub fn read(path: &Path) -> Result<Self, StorageError> {
+    pub(crate) fn read(path: &Path) -> Result<Self, StorageError> {
         let mut recovery = Self {
             path: path.to_owned(),
             rows: None,
@@ -105,20 +105,20 @@ impl Recovery {
 
     /// Returns the last entry in the backend, or `None` if it is empty or a snapshot was replacing
     /// it.
-    pub fn position(&self) -> Result<Option<LogId>, StorageError> {
+    pub(crate) fn position(&self) -> Result<Option<LogId>, StorageError> {
         let key = position_key();
         let row = self.rows.as_ref().and_then(|rows| rows.range(&key, &key).next()).transpose()?;
         Ok(row.map(|(_, value)| position_of(&value)).transpose()?)
     }
 
     /// Returns the total size of the tables.
-    pub fn table_bytes(&self) -> u64 {
+    pub(crate) fn table_bytes(&self) -> u64 {
         self.rows.as_ref().map_or(0, |rows| rows.tables.bytes())
     }
 
     /// Loads the store with at most `cache` bytes of values. It reads the others from these files,
     /// so it needs another source after [`Self::open`].
-    pub fn load(&self, cache: u64) -> Result<Store, StorageError> {
+    pub(crate) fn load(&self, cache: u64) -> Result<Store, StorageError> {
         let Some(rows) = &self.rows else { return Ok(Store::new()) };
         let mut loader = Loader::new().caching(RECENT, cache);
         // Reading the rows takes about as long as validating and indexing them.
@@ -137,7 +137,7 @@ impl Recovery {
 
     /// Describes a corrupt or missing file in an otherwise readable backend, to explain why the
     /// backend ends before the WAL begins.
-    pub fn corruption(&self) -> Option<String> {
+    pub(crate) fn corruption(&self) -> Option<String> {
         let first = self.path.join(FIRST_JOURNAL);
         let no_journal = self.journals.is_empty() && !first.exists();
         let missing = self.missing.clone().or(no_journal.then_some(first));
@@ -146,7 +146,7 @@ impl Recovery {
     }
 
     /// Opens the database for writing.
-    pub fn open(self) -> Result<Storage, StorageError> {
+    pub(crate) fn open(self) -> Result<Storage, StorageError> {
         let Self { path, rows, journals, next_batch, .. } = self;
         if let Some(keyspace) = rows.map(|rows| rows.keyspace) {
             remove_leftovers(&path);

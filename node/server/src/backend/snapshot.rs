@@ -15,18 +15,18 @@ use crate::descriptors::retry;
 use crate::shared_file::SharedFile;
 
 /// Reads the parts of a snapshot file in order.
-pub struct Parts {
+pub(crate) struct Parts {
     input: BufReader<File>,
     part: Vec<u8>,
 }
 
 impl Parts {
-    pub fn open(file: &Path) -> io::Result<Self> {
+    pub(crate) fn open(file: &Path) -> io::Result<Self> {
         Ok(Self { input: BufReader::new(retry(|| File::open(file))?), part: Vec::new() })
     }
 
     /// Returns the next part, or `None` after the last. `blocks` supplies its length.
-    pub fn next(&mut self, blocks: &Blocks) -> io::Result<Option<&[u8]>> {
+    pub(crate) fn next(&mut self, blocks: &Blocks) -> io::Result<Option<&[u8]>> {
         if blocks.is_done() {
             return Ok(None);
         }
@@ -42,7 +42,11 @@ impl Parts {
 }
 
 /// Loads the store from a snapshot file. Fails unless its last entry is `announced`.
-pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, StorageError> {
+pub(crate) fn read(
+    cluster: ClusterId,
+    file: &Path,
+    announced: LogId,
+) -> Result<Store, StorageError> {
     let mut reader = Reader::new(cluster, Loader::new().caching(RECENT, SMALL_CACHE));
     let mut parts = Parts::open(file)?;
     let read_error = |error: io::Error| match error.kind() {
@@ -58,7 +62,7 @@ pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, 
 }
 
 /// Makes the store that was loaded from `file` read its evicted values there.
-pub fn attach(store: &mut Store, file: &Path) -> Result<Arc<History>, StorageError> {
+pub(crate) fn attach(store: &mut Store, file: &Path) -> Result<Arc<History>, StorageError> {
     let source = SnapshotValues { file: retry(|| SharedFile::open(file))?, index: OnceLock::new() };
     Ok(History::attach(store, file, source))
 }

@@ -25,16 +25,16 @@ use super::{StorageError, Tables};
 use crate::metrics::Metrics;
 use crate::supervisor;
 
-pub use self::disks::{Directories, measure};
+pub(crate) use self::disks::{Directories, measure};
 
 /// What health checks and the status report. It names no path, because they need no authentication.
-pub const PAUSED: &str = "appends are paused, because a disk is below its reserve";
+pub(crate) const PAUSED: &str = "appends are paused, because a disk is below its reserve";
 
 /// How long a disk measurement is reused.
 const MEASUREMENT_TTL: Duration = Duration::from_millis(100);
 
 /// A member's storage usage and limits.
-pub struct Space {
+pub(crate) struct Space {
     member: NodeId,
     quota: Option<u64>,
     tables: Tables,
@@ -61,7 +61,7 @@ struct Capacity {
 
 impl Space {
     /// Starts tracking a newly loaded store and the disks of `directories`.
-    pub fn new(
+    pub(crate) fn new(
         member: NodeId,
         quota: Option<u64>,
         stops_for_defragmentation: bool,
@@ -94,35 +94,35 @@ impl Space {
     }
 
     /// Returns the quota in bytes as etcd reports it, or -1 if there is none.
-    pub fn quota(&self) -> i64 {
+    pub(crate) fn quota(&self) -> i64 {
         self.quota.map_or(-1, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
     }
 
     /// Returns the size of the tables, or of the records if that is larger, because tables are
     /// written with a delay.
-    pub fn size(&self, store: &Store) -> u64 {
+    pub(crate) fn size(&self, store: &Store) -> u64 {
         self.table_bytes.load(Ordering::Relaxed).max(store.size_in_use())
     }
 
     /// Returns the capacity available to client writes.
-    pub fn capacity(&self) -> WriteCapacity {
+    pub(crate) fn capacity(&self) -> WriteCapacity {
         let Capacity { quota_only, with_disks, .. } = *self.lock();
         self.state().capacity(quota_only, with_disks)
     }
 
     /// Returns the data disk, the WAL disk and the store's size, as last measured.
-    pub fn usage(&self) -> ([DiskSpace; 2], u64) {
+    pub(crate) fn usage(&self) -> ([DiskSpace; 2], u64) {
         (self.measured_disks().into(), self.lock().in_use)
     }
 
     /// Describes why appends are paused, if they are.
-    pub fn describe_pause(&self) -> Option<String> {
+    pub(crate) fn describe_pause(&self) -> Option<String> {
         let is_paused = self.state().pauses_appends();
         is_paused.then(|| format!("appends are paused: {}", self.describe_shortage()))
     }
 
     /// Names the fuller disk, and what the member needs on it.
-    pub fn describe_shortage(&self) -> String {
+    pub(crate) fn describe_shortage(&self) -> String {
         let ([data, wal], in_use) = self.usage();
         let Directories { data: data_path, wal: wal_path } = &self.disks.directories;
         let (name, path, disk, in_use) = match data.left(in_use) <= wal.left(0) {
@@ -140,7 +140,7 @@ impl Space {
     }
 
     /// Publishes the core's decision, and returns the previous one.
-    pub fn set_state(&self, state: SpaceState) -> SpaceState {
+    pub(crate) fn set_state(&self, state: SpaceState) -> SpaceState {
         let before = self.state();
         if before != state {
             self.state.send_replace(state);
@@ -148,34 +148,34 @@ impl Space {
         before
     }
 
-    pub fn watch_state(&self) -> watch::Receiver<SpaceState> {
+    pub(crate) fn watch_state(&self) -> watch::Receiver<SpaceState> {
         self.state.subscribe()
     }
 
     /// Whether the member has paused its appends, while a quorum continues without it.
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.state() == SpaceState::Paused
     }
 
     /// Returns the free bytes on the fuller of the member's disks.
-    pub fn free_on_disk(&self) -> u64 {
+    pub(crate) fn free_on_disk(&self) -> u64 {
         let Measurement { data, wal, .. } = self.disks.measure(&self.tables, MEASUREMENT_TTL);
         data.free.min(wal.free)
     }
 
     /// Measures the free bytes beyond the reserve of the data disk.
-    pub fn usable_for_data(&self) -> u64 {
+    pub(crate) fn usable_for_data(&self) -> u64 {
         measure(&self.disks.directories.data).usable()
     }
 
     /// Returns the last measurements of the data and WAL disks, without a system call.
-    pub fn measured_disks(&self) -> (DiskSpace, DiskSpace) {
+    pub(crate) fn measured_disks(&self) -> (DiskSpace, DiskSpace) {
         let Measurement { data, wal, .. } = self.disks.measure(&self.tables, Duration::MAX);
         (data, wal)
     }
 
     /// Measures the space available for a snapshot's chunks from this one on.
-    pub fn space_for_snapshot(&self, chunk: &Chunk) -> SnapshotSpace {
+    pub(crate) fn space_for_snapshot(&self, chunk: &Chunk) -> SnapshotSpace {
         let (data, (_, wal)) = (measure(&self.disks.directories.data), self.measured_disks());
         let is_needed = self.needs_snapshot.load(Ordering::Relaxed);
         let free = self.state().free_for_chunk(is_needed, [data, wal], chunk);
@@ -183,7 +183,7 @@ impl Space {
     }
 
     /// Recomputes the capacity.
-    pub fn refresh(&self, store: &Store) {
+    pub(crate) fn refresh(&self, store: &Store) {
         let Measurement { data, wal, .. } = self.disks.measure(&self.tables, MEASUREMENT_TTL);
         let mut capacity = self.lock();
         capacity.quota_only = WriteCapacity::new(self.quota, store, self.member);
@@ -193,14 +193,14 @@ impl Space {
 
     /// Refreshes after an alarm change. Remeasures the disks, because an operator may have freed
     /// space.
-    pub fn refresh_after_alarm(&self, store: &Store) {
+    pub(crate) fn refresh_after_alarm(&self, store: &Store) {
         self.disks.measure(&self.tables, Duration::ZERO);
         self.refresh(store);
     }
 
     /// Refreshes after tables were written. Locks the store last, because reading the table size
     /// may wait for an fsync in fjall.
-    pub fn refresh_tables<S: Deref<Target = Store>>(&self, store: impl FnOnce() -> S) {
+    pub(crate) fn refresh_tables<S: Deref<Target = Store>>(&self, store: impl FnOnce() -> S) {
         self.table_bytes.store(self.tables.bytes(), Ordering::Relaxed);
         self.disks.measure(&self.tables, Duration::ZERO);
         let store = store();
@@ -209,7 +209,7 @@ impl Space {
     }
 
     /// Merges all tables to free disk space. `in_use` is the size of the store's records.
-    pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
+    pub(crate) fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
         // An automatic merge may be running after a compaction. It uses space before it frees more.
         self.tables.wait_for_merge();
         let free = self.disks.measure(&self.tables, Duration::ZERO).data.free;
@@ -227,7 +227,7 @@ impl Space {
     }
 
     /// Defragments if the wasted space is large for a store of `in_use` bytes.
-    pub fn reclaim(&self, in_use: impl Fn() -> u64) -> Result<(), StorageError> {
+    pub(crate) fn reclaim(&self, in_use: impl Fn() -> u64) -> Result<(), StorageError> {
         let is_worth_merging = || {
             let disk_left = self.disks.measure(&self.tables, MEASUREMENT_TTL).data.usable();
             let (in_use, files) = (in_use(), self.tables.bytes());
@@ -248,18 +248,18 @@ impl Space {
     }
 
     /// Merges new tables before fjall would merge them with cold data.
-    pub fn merge_early(&self) -> Result<(), StorageError> {
+    pub(crate) fn merge_early(&self) -> Result<(), StorageError> {
         let disk = self.disks.measure(&self.tables, MEASUREMENT_TTL).data;
         self.tables.merge_early(EarlyMerge::SMALLEST, disk)
     }
 
     /// Waits for a running merge, and rejects later ones.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.tables.close();
     }
 
     /// Whether clients should go to other members for now.
-    pub fn should_divert_clients(&self) -> bool {
+    pub(crate) fn should_divert_clients(&self) -> bool {
         self.is_paused() || (self.stops_for_defragmentation && *self.defragmenting.borrow() > 0)
     }
 
@@ -273,7 +273,7 @@ impl Space {
 }
 
 /// Rejects a defragmentation if rewriting `records` bytes would fill the disk.
-pub fn check_space_for_merge(records: u64, free: u64) -> Result<(), String> {
+pub(crate) fn check_space_for_merge(records: u64, free: u64) -> Result<(), String> {
     let needed = space_for_tables(records);
     if free >= needed {
         return Ok(());
@@ -287,7 +287,7 @@ pub fn check_space_for_merge(records: u64, free: u64) -> Result<(), String> {
 }
 
 /// Logs the active alarms.
-pub fn log_alarms(alarms: &[AlarmMember]) {
+pub(crate) fn log_alarms(alarms: &[AlarmMember]) {
     if alarms.is_empty() {
         tracing::info!("all alarms are cleared");
     }

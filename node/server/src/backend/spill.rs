@@ -24,7 +24,7 @@ const NAME: &str = "retained-values";
 const BLOCK: u64 = 64 << 10;
 
 /// The spilled records of one store.
-pub struct Spilled {
+pub(crate) struct Spilled {
     path: PathBuf,
     open: RwLock<Option<OpenFile>>,
 }
@@ -38,7 +38,7 @@ struct OpenFile {
 
 impl Spilled {
     /// The file will be in the same directory as `sibling`.
-    pub fn beside(sibling: &Path) -> Self {
+    pub(crate) fn beside(sibling: &Path) -> Self {
         Self { path: sibling.with_file_name(NAME), open: RwLock::default() }
     }
 

@@ -12,7 +12,7 @@ use super::journal;
 
 /// Moves the stray files below `store`. `keyspace` is the ID of the keyspace with our rows; if it is
 /// unknown, every numbered keyspace is assumed to be fjall's.
-pub fn move_aside(store: &Path, keyspace: Option<u64>) -> io::Result<()> {
+pub(crate) fn move_aside(store: &Path, keyspace: Option<u64>) -> io::Result<()> {
     for stray in find(store, keyspace)? {
         let shown = stray.display();
         let target = move_one(store, &stray).map_err(|error| {

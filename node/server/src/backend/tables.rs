@@ -37,7 +37,7 @@ use crate::descriptors::wait_for_free_descriptors;
 use crate::supervisor;
 
 /// The tables of an open database.
-pub struct Tables {
+pub(crate) struct Tables {
     path: PathBuf,
     rows: Keyspace,
     /// Locked during a merge. Contains the reason once further merges are rejected.
@@ -51,19 +51,19 @@ impl Tables {
 
     /// Returns the total size of the tables, which excludes recent writes that are only in a
     /// journal.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.rows.disk_space()
     }
 
     /// Returns the size of the extra files that a merge is writing or has just replaced.
-    pub fn merge_overhead(&self) -> u64 {
+    pub(crate) fn merge_overhead(&self) -> u64 {
         let files = fs::read_dir(self.rows.path().join(TABLES)).into_iter().flatten().flatten();
         let all: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
         all.saturating_sub(self.bytes())
     }
 
     /// Merges all tables of a running member. Returns their size before and after.
-    pub fn merge(&self) -> Result<(u64, u64), StorageError> {
+    pub(crate) fn merge(&self) -> Result<(u64, u64), StorageError> {
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(reason) = &*closed {
             return Err(StorageError::Failed(reason.clone()));
@@ -72,7 +72,11 @@ impl Tables {
     }
 
     /// Runs one step of an early merge, if one is due and `disk` has space for it.
-    pub fn merge_early(&self, smallest: EarlyMerge, disk: DiskSpace) -> Result<(), StorageError> {
+    pub(crate) fn merge_early(
+        &self,
+        smallest: EarlyMerge,
+        disk: DiskSpace,
+    ) -> Result<(), StorageError> {
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(merge) = smallest.plan(self.bytes(), &self.new_tables()) else { return Ok(()) };
         wait_for_free_descriptors(&self.path);
@@ -133,7 +137,7 @@ impl Tables {
     }
 
     /// Waits for the merge that fjall's worker is running, if any.
-    pub fn wait_for_worker(&self) {
+    pub(crate) fn wait_for_worker(&self) {
         while self.is_merging() {
             supervisor::check();
             sleep(TICK);
@@ -141,20 +145,20 @@ impl Tables {
     }
 
     /// Waits for a running full or early merge to finish.
-    pub fn wait_for_merge(&self) {
+    pub(crate) fn wait_for_merge(&self) {
         drop(self.closed.lock());
     }
 
     /// Waits for a running merge, and rejects later ones. A merge needs fjall's worker and the data
     /// directory lock.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         *self.closed.lock().unwrap_or_else(PoisonError::into_inner) =
             Some("the member is shutting down".to_owned());
     }
 
     /// Frees the files and memory that only old versions refer to. Reads in progress keep what they
     /// need.
-    pub fn release_old_versions(&self) -> Result<(), StorageError> {
+    pub(crate) fn release_old_versions(&self) -> Result<(), StorageError> {
         let mut versions = self.rows.tree.get_version_history_lock();
         Ok(versions.maintenance(self.rows.path(), SeqNo::MAX).map_err(fjall::Error::from)?)
     }

@@ -21,7 +21,7 @@ const SIMPLE_TTL: u64 = 300;
 /// The flags about users.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Authentication")]
-pub struct AuthFlags {
+pub(crate) struct AuthFlags {
     /// Authentication token type: simple, or JWT in the form
     /// jwt,sign-method=ES256,priv-key=FILE,pub-key=FILE,ttl=5m
     #[arg(long, value_name = "KIND", default_value = "simple")]
@@ -36,7 +36,7 @@ pub struct AuthFlags {
 
 impl AuthFlags {
     /// Validates the flags.
-    pub fn check(
+    pub(crate) fn check(
         self,
         client_cert_auth: bool,
         notices: &mut Vec<ConfigNotice>,

@@ -13,7 +13,7 @@ use super::flags::UsageError;
 /// The flags about the archive.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Continuous backup")]
-pub struct BackupFlags {
+pub(crate) struct BackupFlags {
     /// Directory or s3://bucket/prefix in which to archive snapshots and all writes; S3 uses the
     /// AWS_* variables
     #[arg(long, value_name = "URL")]
@@ -36,7 +36,7 @@ pub struct BackupConfig {
 
 impl BackupFlags {
     /// Validates the flags, without contacting the destination.
-    pub fn check(
+    pub(crate) fn check(
         self,
         data: &Path,
         wal: Option<&Path>,

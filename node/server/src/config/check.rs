@@ -25,7 +25,7 @@ const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
 const MIN_ELECTION_TIMEOUT: Ticks = Ticks(5);
 
 /// Validates `flags`, and appends any warnings to the given notices.
-pub fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Config, UsageError> {
+pub(crate) fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Config, UsageError> {
     let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
     check_times(heartbeat, election)?;
     notices.extend(check_request_bytes(flags.max_request_bytes));
@@ -134,7 +134,7 @@ fn default_workers() -> usize {
 }
 
 /// Checks that a member with its own client URLs advertises them. As in etcd, a file need not.
-pub fn check_advertised_urls(
+pub(crate) fn check_advertised_urls(
     is_given: impl Fn(&str) -> bool,
     is_from_file: bool,
 ) -> Result<Option<ConfigNotice>, UsageError> {
@@ -154,7 +154,7 @@ pub fn check_advertised_urls(
 }
 
 /// Rejects invalid combinations of explicitly set flags.
-pub fn check_explicit_flags(is_given: impl Fn(&str) -> bool) -> Result<(), UsageError> {
+pub(crate) fn check_explicit_flags(is_given: impl Fn(&str) -> bool) -> Result<(), UsageError> {
     for name in [
         "snapshot-catchup-entries",
         "watch-progress-notify-interval",
@@ -232,7 +232,10 @@ pub fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<Url>>, S
 }
 
 /// Parses a `name=url,..` list. Errors are prefixed with `source`.
-pub fn parse_member_list(text: &str, source: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
+pub(crate) fn parse_member_list(
+    text: &str,
+    source: &str,
+) -> Result<BTreeMap<String, Vec<Url>>, String> {
     let mut initial_members: BTreeMap<String, Vec<Url>> = BTreeMap::new();
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let Some((name, url)) = pair.split_once('=') else {

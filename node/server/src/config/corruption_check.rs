@@ -14,7 +14,7 @@ use super::parse_bool;
 /// The flags about comparing members.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Corruption checks")]
-pub struct CorruptionCheckFlags {
+pub(crate) struct CorruptionCheckFlags {
     /// Interval at which the leader compares the keyspace hashes of all members; 0 disables the
     /// check
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "0s")]
@@ -50,7 +50,7 @@ pub struct CorruptionCheckConfig {
 
 impl CorruptionCheckFlags {
     /// Validates the flags and combines them with the feature gates.
-    pub fn check(self, features: Features) -> Result<CorruptionCheckConfig, UsageError> {
+    pub(crate) fn check(self, features: Features) -> Result<CorruptionCheckConfig, UsageError> {
         let at_start = features
             .is_enabled(Feature::InitialCorruptCheck, self.experimental_initial_corrupt_check)?;
         let compactions = features

@@ -25,7 +25,7 @@ use super::{ConfigNotice, parse_bool};
 /// The flags about discovery.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Discovery")]
-pub struct DiscoveryFlags {
+pub(crate) struct DiscoveryFlags {
     /// Domain whose DNS SRV records list the initial members for bootstrap
     #[arg(long, value_name = "DOMAIN")]
     discovery_srv: Option<String>,
@@ -111,7 +111,7 @@ pub struct Registry {
 impl DiscoveryFlags {
     /// Validates the flags, and warns about those without effect. Returns `None` if discovery is
     /// not configured.
-    pub fn check(
+    pub(crate) fn check(
         self,
         has_initial_cluster: bool,
         notices: &mut Vec<ConfigNotice>,

@@ -7,7 +7,7 @@ const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
 
 /// A supported etcd feature gate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Feature {
+pub(crate) enum Feature {
     /// Compare the member's data with its peers' at startup.
     InitialCorruptCheck,
     /// The leader compares the members after compactions.
@@ -18,7 +18,7 @@ pub enum Feature {
 
 /// The parsed value of `--feature-gates`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Features {
+pub(crate) struct Features {
     /// Indexed by feature. `None` if the gate is not set.
     gates: [Option<bool>; Feature::ALL.len()],
     /// `AllAlpha`, which enables every gate that is not set explicitly.
@@ -32,7 +32,7 @@ impl Feature {
         [Self::InitialCorruptCheck, Self::CompactHashCheck, Self::StopGrpcServiceOnDefrag];
 
     /// Returns etcd's name for the gate.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::InitialCorruptCheck => "InitialCorruptCheck",
             Self::CompactHashCheck => "CompactHashCheck",
@@ -52,7 +52,10 @@ impl Feature {
 
 impl Features {
     /// Parses `Name=bool` items, and adds a notice about gates without effect.
-    pub fn read(gates: &[String], notices: &mut Vec<ConfigNotice>) -> Result<Self, UsageError> {
+    pub(crate) fn read(
+        gates: &[String],
+        notices: &mut Vec<ConfigNotice>,
+    ) -> Result<Self, UsageError> {
         let (mut features, mut ignored) = (Self::default(), Vec::new());
         for gate in gates.iter().map(|gate| gate.trim()).filter(|gate| !gate.is_empty()) {
             let invalid = || format!("--feature-gates: \"{gate}\" is not of the form Name=true");
@@ -85,7 +88,11 @@ impl Features {
 
     /// Whether a feature is enabled by its gate or by `old`, its deprecated flag. Setting both is
     /// an error.
-    pub fn is_enabled(self, feature: Feature, old: Option<bool>) -> Result<bool, UsageError> {
+    pub(crate) fn is_enabled(
+        self,
+        feature: Feature,
+        old: Option<bool>,
+    ) -> Result<bool, UsageError> {
         let (name, flag) = (feature.name(), feature.deprecated_flag());
         match (self.gates[feature as usize], old) {
             (Some(_), Some(_)) => Err(UsageError::new(format!(

@@ -62,7 +62,10 @@ struct Entry {
 }
 
 /// Converts a file into command-line arguments for the flags of `command`.
-pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<ConfigNotice>), String> {
+pub(crate) fn read(
+    path: &Path,
+    command: &Command,
+) -> Result<(Vec<OsString>, Vec<ConfigNotice>), String> {
     let shown = path.display();
     let text =
         text_file::decode(&text_file::read(path)?).map_err(|error| format!("{shown}: {error}"))?;

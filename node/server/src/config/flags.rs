@@ -44,7 +44,7 @@ impl From<String> for UsageError {
 }
 
 /// Gives every flag two dashes. Values that begin with a dash are left unchanged.
-pub fn normalize_dashes(line: &[OsString]) -> Vec<OsString> {
+pub(crate) fn normalize_dashes(line: &[OsString]) -> Vec<OsString> {
     let command = crate::config::command();
     let mut words: Vec<OsString> = Vec::with_capacity(line.len());
     for arg in line {
@@ -57,7 +57,7 @@ pub fn normalize_dashes(line: &[OsString]) -> Vec<OsString> {
 
 /// Puts a second dash before every flag, and adds flags for the variables in `environment`. `names`
 /// are the flags that exist.
-pub fn normalize(
+pub(crate) fn normalize(
     line: &[OsString],
     environment: impl Fn(&str) -> Option<OsString>,
     names: &[String],
@@ -121,7 +121,7 @@ fn requires_equals(arg: &OsStr) -> bool {
 }
 
 /// Returns the last value of a flag, unless it is empty.
-pub fn value_of(arguments: &[OsString], name: &str) -> Option<OsString> {
+pub(crate) fn value_of(arguments: &[OsString], name: &str) -> Option<OsString> {
     let at = arguments.iter().rposition(|arg| is_flag(arg, name))?;
     let (head, arg) = (format!("--{name}="), arguments[at].as_encoded_bytes());
     let value = match arg.strip_prefix(head.as_bytes()) {
@@ -132,13 +132,13 @@ pub fn value_of(arguments: &[OsString], name: &str) -> Option<OsString> {
 }
 
 /// Returns the name of a flag's environment variable.
-pub fn variable(name: &str) -> String {
+pub(crate) fn variable(name: &str) -> String {
     format!("ETCD_{}", name.replace('-', "_").to_uppercase())
 }
 
 /// Warns about an `ETCD_` variable that is unknown or appears to contain a comment. The environment
 /// files of systemd and containers do not support trailing comments.
-pub fn check_variable(name: &str, value: &str, names: &[String]) -> Option<ConfigNotice> {
+pub(crate) fn check_variable(name: &str, value: &str, names: &[String]) -> Option<ConfigNotice> {
     // Strip the prefix, which would make all names look similar.
     let flag = name.strip_prefix("ETCD_")?.replace('_', "-").to_lowercase();
     let text = if !names.iter().any(|known| variable(known) == name) {
@@ -153,7 +153,7 @@ pub fn check_variable(name: &str, value: &str, names: &[String]) -> Option<Confi
 }
 
 /// Returns the name most similar to a mistyped one, if any is close enough.
-pub fn nearest<'a>(arg: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(arg: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let arg = arg.trim_start_matches('-');
     let rated = names.map(|name| (strsim::normalized_damerau_levenshtein(arg, name), name));
     let best = rated.max_by(|(a, _), (b, _)| a.total_cmp(b))?;
@@ -161,12 +161,12 @@ pub fn nearest<'a>(arg: &str, names: impl Iterator<Item = &'a str>) -> Option<&'
 }
 
 /// Formats a suggestion to append to an error message.
-pub fn did_you_mean(name: Option<impl fmt::Display>) -> String {
+pub(crate) fn did_you_mean(name: Option<impl fmt::Display>) -> String {
     name.map_or(String::new(), |name| format!(": did you mean {name}?"))
 }
 
 /// Converts a clap error, using etcd's wording where scripts rely on it. `names` lists all flags.
-pub fn usage_error(error: &clap::Error, names: &[String]) -> UsageError {
+pub(crate) fn usage_error(error: &clap::Error, names: &[String]) -> UsageError {
     if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
         return UsageError::new(without_password(&error.to_string(), value));
     }
@@ -188,7 +188,7 @@ pub fn usage_error(error: &clap::Error, names: &[String]) -> UsageError {
 }
 
 /// Strips surrounding quotes, which remain when an environment file is not read by a shell.
-pub fn unquoted(value: &OsStr) -> &OsStr {
+pub(crate) fn unquoted(value: &OsStr) -> &OsStr {
     let bytes = value.as_encoded_bytes();
     match bytes {
         [first @ (b'"' | b'\''), inside @ .., last] if first == last => OsStr::from_bytes(inside),

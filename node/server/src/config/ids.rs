@@ -10,7 +10,7 @@ use quorate_core::types::{ClusterId, NodeId};
 use sha1::{Digest, Sha1};
 
 /// Derives an initial member's ID from the SHA-1 of its sorted peer URLs and the cluster token.
-pub fn member_id(peer_urls: &[String], token: &str) -> NodeId {
+pub(crate) fn member_id(peer_urls: &[String], token: &str) -> NodeId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();
     let mut text = sorted.concat();
@@ -19,7 +19,7 @@ pub fn member_id(peer_urls: &[String], token: &str) -> NodeId {
 }
 
 /// Derives the cluster ID from the SHA-1 of the sorted IDs of its initial members.
-pub fn cluster_id(members: &[NodeId]) -> ClusterId {
+pub(crate) fn cluster_id(members: &[NodeId]) -> ClusterId {
     let mut sorted = members.to_vec();
     sorted.sort_unstable();
     let bytes: Vec<u8> = sorted.iter().flat_map(|id| id.0.to_be_bytes()).collect();
@@ -28,7 +28,7 @@ pub fn cluster_id(members: &[NodeId]) -> ClusterId {
 
 /// Derives the ID of a cluster restored from a backup. It differs from that of a fresh cluster or
 /// another backup with the same members, so members with different data never join each other.
-pub fn restored_cluster_id(bootstrap_id: ClusterId, lineage: u64) -> ClusterId {
+pub(crate) fn restored_cluster_id(bootstrap_id: ClusterId, lineage: u64) -> ClusterId {
     ClusterId(sha1_prefix(&[bootstrap_id.0.to_be_bytes(), lineage.to_be_bytes()].concat()))
 }
 

@@ -18,7 +18,7 @@ use crate::diagnostics::slow::Thresholds;
 /// The flags about the log.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Logging")]
-pub struct LogFlags {
+pub(crate) struct LogFlags {
     /// Minimum log level; dpanic, panic and fatal disable logging
     #[arg(long, default_value = "info", value_name = "LEVEL", ignore_case = true,
         value_parser = PossibleValuesParser::new(
@@ -83,7 +83,7 @@ const DAY: u64 = 24 * 60 * 60;
 
 impl LogFlags {
     /// Returns the durations above which operations are logged as slow.
-    pub fn thresholds(&self) -> Thresholds {
+    pub(crate) fn thresholds(&self) -> Thresholds {
         let apply = self.experimental_warning_apply_duration;
         let request = self.experimental_warning_unary_request_duration;
         let request = request.unwrap_or(self.warning_unary_request_duration);
@@ -95,7 +95,7 @@ impl LogFlags {
     }
 
     /// Validates the flags.
-    pub fn check(self) -> Result<LogConfig, UsageError> {
+    pub(crate) fn check(self) -> Result<LogConfig, UsageError> {
         let mut outputs: Vec<Output> = Vec::with_capacity(self.log_outputs.len());
         for output in self.log_outputs {
             if !outputs.contains(&output) {

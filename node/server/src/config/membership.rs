@@ -8,7 +8,7 @@ use super::parse_bool;
 /// The flags about changing the members.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Clustering")]
-pub struct MembershipFlags {
+pub(crate) struct MembershipFlags {
     /// Reject membership changes that could cause quorum loss
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "true", default_missing_value = "true", value_parser = parse_bool)]
@@ -44,7 +44,7 @@ pub struct MembershipRules {
 
 impl MembershipFlags {
     /// Validates the flags.
-    pub fn check(&self) -> Result<MembershipRules, UsageError> {
+    pub(crate) fn check(&self) -> Result<MembershipRules, UsageError> {
         let max_learners = self.experimental_max_learners.unwrap_or(self.max_learners);
         if max_learners == 0 {
             return Err(UsageError::new("--max-learners must be >0 (set to 0)"));

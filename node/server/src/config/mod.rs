@@ -11,29 +11,30 @@ mod auth;
 mod backup;
 mod check;
 mod corruption_check;
-pub mod discovery;
+pub(crate) mod discovery;
 mod features;
 mod file;
 mod flags;
-pub mod ids;
-pub mod initial_cluster;
+pub(crate) mod ids;
+pub(crate) mod initial_cluster;
 mod logging;
-pub mod membership;
+pub(crate) mod membership;
 mod proxy;
 mod space;
 #[cfg(test)]
 mod tests;
-pub mod tls;
+pub(crate) mod tls;
 mod unused;
 mod yaml;
 
-pub use self::check::{parse_initial_cluster, parse_member_list};
-pub use self::corruption_check::CorruptionCheckConfig;
-pub use self::features::Feature;
+pub use self::check::parse_initial_cluster;
+pub(crate) use self::check::parse_member_list;
+pub(crate) use self::corruption_check::CorruptionCheckConfig;
+pub(crate) use self::features::Feature;
 pub use self::proxy::ProxyConfig;
-pub use self::space::SpaceConfig;
-pub use self::tls::PortTls;
-pub use self::unused::ConfigNotice;
+pub(crate) use self::space::SpaceConfig;
+pub(crate) use self::tls::PortTls;
+pub(crate) use self::unused::ConfigNotice;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -397,7 +398,7 @@ pub fn command() -> Command {
 }
 
 /// Parses a boolean as Go's `strconv.ParseBool` does.
-pub fn parse_bool(text: &str) -> Result<bool, String> {
+pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -425,6 +426,6 @@ fn parse_millis(text: &str) -> Result<u64, String> {
 }
 
 /// Returns the URLs as they were written.
-pub fn url_strings(urls: &[Url]) -> Vec<String> {
+pub(crate) fn url_strings(urls: &[Url]) -> Vec<String> {
     urls.iter().map(Url::to_string).collect()
 }

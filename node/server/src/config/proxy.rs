@@ -45,7 +45,7 @@ pub struct ProxyConfig {
 }
 
 /// Whether `--proxy` is `on` or `readonly`.
-pub fn is_enabled(matches: &ArgMatches) -> bool {
+pub(crate) fn is_enabled(matches: &ArgMatches) -> bool {
     mode(matches).is_some()
 }
 
@@ -59,7 +59,7 @@ fn mode(matches: &ArgMatches) -> Option<bool> {
 }
 
 /// Validates the flags of a proxy. Member-only flags are ignored.
-pub fn check(
+pub(crate) fn check(
     flags: Flags,
     matches: &ArgMatches,
     notices: Vec<ConfigNotice>,

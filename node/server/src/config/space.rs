@@ -25,7 +25,7 @@ const HOUR: u64 = 3600;
 /// The flags about room and history.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Storage quota, memory and compaction")]
-pub struct SpaceFlags {
+pub(crate) struct SpaceFlags {
     /// Backend size in bytes at which the NOSPACE alarm blocks writes; 0 means 2 GiB, and a
     /// negative value disables the quota
     #[arg(long, value_name = "BYTES", allow_negative_numbers = true)]
@@ -70,7 +70,7 @@ pub struct SpaceConfig {
 
 impl SpaceFlags {
     /// Validates the flags, warns about a large quota, and fits the defaults to a cgroup's limit.
-    pub fn check(
+    pub(crate) fn check(
         self,
         features: Features,
         memory_limit: Option<u64>,

@@ -19,7 +19,7 @@ use super::{SECURITY, parse_bool};
 /// The flags about TLS.
 #[derive(Args, Debug)]
 #[command(next_help_heading = SECURITY)]
-pub struct TlsFlags {
+pub(crate) struct TlsFlags {
     /// TLS server certificate for client connections, in PEM format
     #[arg(long, value_name = "FILE")]
     cert_file: Option<PathBuf>,
@@ -145,12 +145,16 @@ impl PortTls {
 
 impl TlsFlags {
     /// Whether the client port is given a certificate, or generates one.
-    pub fn has_server_certificate(&self) -> bool {
+    pub(crate) fn has_server_certificate(&self) -> bool {
         self.cert_file.is_some() || self.auto_tls
     }
 
     /// Validates the flags, and returns the settings of the client and peer ports.
-    pub fn check(self, clients: &[Url], peers: &[Url]) -> Result<(PortTls, PortTls), UsageError> {
+    pub(crate) fn check(
+        self,
+        clients: &[Url],
+        peers: &[Url],
+    ) -> Result<(PortTls, PortTls), UsageError> {
         let versions = versions(&self.tls_min_version, &self.tls_max_version)?;
         let (suites, unknown) = suites(self.cipher_suites, versions)?;
         let common = Options { versions, suites, ..Options::default() };

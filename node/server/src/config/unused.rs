@@ -141,7 +141,7 @@ const PROXY_FLAGS: [&str; 4] = [
 const EXPERIMENTAL: &str = "experimental-";
 
 /// Adds these flags and their `experimental-` forms to `command`, hidden from help.
-pub fn add_to(command: Command) -> Command {
+pub(crate) fn add_to(command: Command) -> Command {
     let flag = |(name, is_switch): (String, bool)| {
         let arg = Arg::new(name.clone()).long(name).hide(true).require_equals(is_switch);
         arg.num_args(0..=1).default_missing_value("true").allow_negative_numbers(true)
@@ -154,14 +154,14 @@ pub fn add_to(command: Command) -> Command {
 }
 
 /// Whether an argument is one of the boolean flags or `--enable-v2`, without a value.
-pub fn is_switch(word: &str) -> bool {
+pub(crate) fn is_switch(word: &str) -> bool {
     let name = word.strip_prefix("--").unwrap_or_default();
     let name = name.strip_prefix(EXPERIMENTAL).unwrap_or(name);
     name == "enable-v2" || SWITCHES.contains(&name)
 }
 
 /// Returns one notice per reason for the unused flags that are set. Fails if one is rejected.
-pub fn check(matches: &ArgMatches) -> Result<Vec<ConfigNotice>, UsageError> {
+pub(crate) fn check(matches: &ArgMatches) -> Result<Vec<ConfigNotice>, UsageError> {
     let mut reasons: Vec<(bool, &str, Vec<String>)> = Vec::new();
     let is_proxy = crate::config::proxy::is_enabled(matches);
     for (name, silent_values, effect) in FLAGS {

@@ -13,7 +13,7 @@ const MAX_BYTES: usize = 4 << 20;
 
 /// A YAML value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Node {
+pub(crate) enum Node {
     /// A scalar. Null is the empty string.
     Text(String),
     List(Vec<Node>),
@@ -29,7 +29,7 @@ struct Reader<'a> {
 }
 
 /// Returns the first nonempty document and its starting line.
-pub fn parse(text: &str) -> Result<Option<(Node, usize)>, String> {
+pub(crate) fn parse(text: &str) -> Result<Option<(Node, usize)>, String> {
     let mut reader =
         Reader { parser: Parser::new_from_str(text), anchors: HashMap::new(), size: 0 };
     loop {
@@ -139,7 +139,7 @@ fn explain(error: &ScanError) -> String {
 }
 
 /// Parses an integer in any YAML notation: `8_000`, `0x1f`, or `8e+09` as Helm writes it.
-pub fn integer(text: &str) -> Option<i128> {
+pub(crate) fn integer(text: &str) -> Option<i128> {
     let plain = text.replace('_', "");
     if let Some(digits) = plain.strip_prefix("0x") {
         return i128::from_str_radix(digits, 16).ok();

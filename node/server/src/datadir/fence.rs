@@ -21,7 +21,7 @@ use quorate_core::types::NodeId;
 use crate::error::{Error, ErrorKind};
 
 /// The name of the fence. etcd used it for the data of its v2 proxy.
-pub const FENCE: &str = "proxy";
+pub(crate) const FENCE: &str = "proxy";
 const STATUS: &str = "status";
 const RETURNING: &str = "returning";
 const CONVERTED: &str = "converted-";
@@ -33,40 +33,40 @@ Do not delete it to start etcd: that can lose acknowledged writes or split the c
 
 /// The fence of a data directory, whether it exists or not.
 #[derive(Clone, Debug)]
-pub struct Fence {
+pub(crate) struct Fence {
     root: PathBuf,
 }
 
 impl Fence {
-    pub fn of(root: &Path) -> Self {
+    pub(crate) fn of(root: &Path) -> Self {
         Self { root: root.to_owned() }
     }
 
-    pub fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.root.join(FENCE)
     }
 
-    pub fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.path().exists()
     }
 
     /// Whether the fence exists, and is not the data of a v2 proxy.
-    pub fn is_own(&self) -> bool {
+    pub(crate) fn is_own(&self) -> bool {
         self.path().is_dir() && !self.path().join("cluster").exists()
     }
 
     /// The directory of etcd's database and of the converted data.
-    pub fn snap(&self) -> PathBuf {
+    pub(crate) fn snap(&self) -> PathBuf {
         self.root.join("member/snap")
     }
 
     /// The file with the converted data of `owner`.
-    pub fn converted(&self, owner: NodeId) -> PathBuf {
+    pub(crate) fn converted(&self, owner: NodeId) -> PathBuf {
         self.snap().join(format!("{CONVERTED}{owner}"))
     }
 
     /// Creates the fence durably.
-    pub fn raise(&self) -> Result<(), Error> {
+    pub(crate) fn raise(&self) -> Result<(), Error> {
         let raised = make_directory(&self.path())
             .and_then(|()| fs::write(self.path().join("README"), README))
             .and_then(|()| sync_directory(&self.root));
@@ -74,7 +74,7 @@ impl Fence {
     }
 
     /// Returns `None` until the member has offered its log or learned the decision.
-    pub fn read(&self) -> Result<Option<Status>, Error> {
+    pub(crate) fn read(&self) -> Result<Option<Status>, Error> {
         let path = self.path().join(STATUS);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -101,7 +101,7 @@ impl Fence {
     }
 
     /// Replaces the status atomically and durably, and creates the fence if it is missing.
-    pub fn write(&self, status: &Status) -> Result<(), Error> {
+    pub(crate) fn write(&self, status: &Status) -> Result<(), Error> {
         if !self.exists() {
             self.raise()?;
         }
@@ -116,7 +116,7 @@ impl Fence {
     }
 
     /// Deletes all converted data, including incomplete files.
-    pub fn remove_converted(&self) -> io::Result<()> {
+    pub(crate) fn remove_converted(&self) -> io::Result<()> {
         if !self.snap().try_exists()? {
             return Ok(());
         }
@@ -130,19 +130,19 @@ impl Fence {
     }
 
     /// Keeps both servers from starting until the fence is removed.
-    pub fn begin_return(&self) -> Result<(), Error> {
+    pub(crate) fn begin_return(&self) -> Result<(), Error> {
         self.raise()?;
         let path = self.path().join(RETURNING);
         let created = fs::write(&path, "").and_then(|()| sync_directory(&self.path()));
         created.map_err(|error| Error::file("create", &path, error))
     }
 
-    pub fn is_returning(&self) -> bool {
+    pub(crate) fn is_returning(&self) -> bool {
         self.path().join(RETURNING).exists()
     }
 
     /// Replaces the fence with a directory in place of etcd's database.
-    pub fn seal(&self) -> Result<(), Error> {
+    pub(crate) fn seal(&self) -> Result<(), Error> {
         let path = self.snap().join("db");
         // If a stray file has that name, etcd still fails on Quorate's WAL.
         if !path.is_file() {
@@ -152,12 +152,12 @@ impl Fence {
         self.remove()
     }
 
-    pub fn is_sealed(&self) -> bool {
+    pub(crate) fn is_sealed(&self) -> bool {
         self.snap().join("db").is_dir()
     }
 
     /// Deletes the fence and the converted data, whatever the status is.
-    pub fn remove(&self) -> Result<(), Error> {
+    pub(crate) fn remove(&self) -> Result<(), Error> {
         let removed = self
             .remove_converted()
             .and_then(|()| remove_all_if_there(&self.path()))

@@ -24,7 +24,7 @@ const MARKERS: [(&str, &str); 8] = [
 ];
 
 /// Rejects a directory that is recognized as foreign or incomplete.
-pub fn reject_foreign(root: &Path) -> Result<(), Error> {
+pub(crate) fn reject_foreign(root: &Path) -> Result<(), Error> {
     if is_ours(&root.join("member")) {
         return Ok(());
     }
@@ -59,13 +59,13 @@ pub fn reject_foreign(root: &Path) -> Result<(), Error> {
 }
 
 /// Whether a member has used this directory. Anything else in it is then a stray file.
-pub fn is_ours(member: &Path) -> bool {
+pub(crate) fn is_ours(member: &Path) -> bool {
     member.join("store").is_dir() || member.join(quorate_core::startup::FILE).is_file()
 }
 
 /// Whether `member` belongs to etcd, judging by `snap/db` or etcd's WAL segment names. A Quorate
 /// directory stays ours even if etcd was started on it by mistake and left such files.
-pub fn belongs_to_etcd(member: &Path) -> bool {
+pub(crate) fn belongs_to_etcd(member: &Path) -> bool {
     if is_ours(member) {
         return false;
     }

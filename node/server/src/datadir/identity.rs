@@ -22,7 +22,7 @@ use crate::error::ErrorKind;
 use crate::supervisor::{self, PanicGuard, fail_with};
 
 /// The admission of this member, and the directory of its identity file.
-pub struct DirectoryIdentity {
+pub(crate) struct DirectoryIdentity {
     /// The IDs of the member that owns the directory.
     pub identity: Identity,
     /// The record of its migration from etcd, which members that are replaced later need.
@@ -41,7 +41,7 @@ pub struct DirectoryIdentity {
 
 impl DirectoryIdentity {
     /// Takes over from the planner. `disk` is `member/`.
-    pub fn new(
+    pub(crate) fn new(
         started: &Started,
         data: &DataDir,
         disk: Disk,
@@ -64,28 +64,28 @@ impl DirectoryIdentity {
     }
 
     /// Returns the migration status, unless `store` shows that all members have migrated.
-    pub fn pending_migration(&self, store: &Store) -> Option<&Status> {
+    pub(crate) fn pending_migration(&self, store: &Store) -> Option<&Status> {
         let status = self.migration.as_ref()?;
         (!status.decision()?.has_migrated(self.identity.member, store)).then_some(status)
     }
 
     /// Returns the introduction that identifies this member and its data directory to peers.
-    pub fn introduce(&self) -> Introduction {
+    pub(crate) fn introduce(&self) -> Introduction {
         self.with(|admission| admission.introduce())
     }
 
     /// Whether this member may campaign.
-    pub fn is_admitted(&self) -> bool {
+    pub(crate) fn is_admitted(&self) -> bool {
         self.is_admitted.load(Ordering::Acquire)
     }
 
     /// See [`Admission::restarted_peers`].
-    pub fn restarted_peers(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+    pub(crate) fn restarted_peers(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.restarted_peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs `call` on the admission state. Any change is durable when this returns.
-    pub fn with<T>(&self, call: impl FnOnce(&mut Admission) -> T) -> T {
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Admission) -> T) -> T {
         let (admission, disk) = &mut *self.lock();
         supervisor::check();
         let _guard = PanicGuard;
@@ -105,12 +105,12 @@ impl DirectoryIdentity {
     }
 
     /// Locks the record of which process runs as each peer. Take no other lock while holding it.
-    pub fn processes(&self) -> MutexGuard<'_, PeerProcesses> {
+    pub(crate) fn processes(&self) -> MutexGuard<'_, PeerProcesses> {
         self.processes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until this member is rejected.
-    pub async fn rejected(&self) -> Rejection {
+    pub(crate) async fn rejected(&self) -> Rejection {
         loop {
             if let AdmissionState::Rejected(rejection) = self.lock().0.state() {
                 return rejection;
@@ -120,13 +120,13 @@ impl DirectoryIdentity {
     }
 
     /// Stops the member.
-    pub fn exit(&self, rejection: Rejection) -> ! {
+    pub(crate) fn exit(&self, rejection: Rejection) -> ! {
         let (admission, _) = &*self.lock();
         self.advice.exit(rejection, admission.is_disposable().then_some(&self.created))
     }
 
     /// Records that the Raft log contradicts that of `leader`, and stops the member.
-    pub fn exit_diverged(&self, leader: NodeId) -> ! {
+    pub(crate) fn exit_diverged(&self, leader: NodeId) -> ! {
         let state = self.with(|admission| {
             admission.on_divergence(leader);
             admission.state()

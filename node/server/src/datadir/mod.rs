@@ -19,12 +19,12 @@
 //!   <data-dir>/proxy/         only during a migration from etcd: see `fence.rs`
 //! ```
 
-pub mod fence;
-pub mod foreign;
-pub mod identity;
-pub mod quarantine;
-pub mod rejection;
-pub mod running;
+pub(crate) mod fence;
+pub(crate) mod foreign;
+pub(crate) mod identity;
+pub(crate) mod quarantine;
+pub(crate) mod rejection;
+pub(crate) mod running;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -42,11 +42,11 @@ use crate::error::{Classify, Error, ErrorKind};
 
 const LOCK: &str = "lock";
 /// A freshly formatted ext4 disk contains this directory.
-pub const LOST_AND_FOUND: &str = "lost+found";
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 /// The name of `member/` until it is complete.
 pub const DRAFT: &str = "member.new";
 /// The remedy for an I/O error during startup.
-pub const CHECK_DISK: &str =
+pub(crate) const CHECK_DISK: &str =
     "check the owner and permissions of that path and the free disk space, and start again";
 /// Free bytes that are enough for everything a startup writes before it opens the backend.
 const STARTUP_SPACE: u64 = 64 << 20;
@@ -250,14 +250,14 @@ fn lock(path: &Path) -> Result<File, Error> {
 }
 
 /// Locks the directory itself, so that the WAL directory needs no extra file.
-pub fn lock_directory(path: &Path, flag: &str) -> Result<File, Error> {
+pub(crate) fn lock_directory(path: &Path, flag: &str) -> Result<File, Error> {
     let file = File::open(path);
     let file = file.map_err(|error| disk_error("open", path, error))?;
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, flag))
 }
 
 /// Keeps a member from starting in `root`, and fails if one is running.
-pub fn lock_member(root: &Path) -> Result<Option<File>, Error> {
+pub(crate) fn lock_member(root: &Path) -> Result<Option<File>, Error> {
     lock_shared(&root.join("member").join(LOCK), root, "--data-dir")
 }
 

@@ -10,13 +10,13 @@ use crate::backend::space::measure;
 use crate::datadir::LOST_AND_FOUND;
 
 /// The directory in `member/`.
-pub const QUARANTINE: &str = "store.corrupted";
+pub(crate) const QUARANTINE: &str = "store.corrupted";
 /// Free space per byte of the backend: for the copy, a snapshot and the new tables.
 const SPACE_FACTOR: u64 = 3;
 
 /// Links or copies the backend's files before they are deleted. It must not prevent the repair, so
 /// a failure or a lack of space is only logged.
-pub fn keep(member: &Path) {
+pub(crate) fn keep(member: &Path) {
     let (store, kept) = (member.join("store"), member.join(QUARANTINE));
     // After a restart during the repair, the backend is empty.
     if kept.exists() {
@@ -31,7 +31,7 @@ pub fn keep(member: &Path) {
 }
 
 /// Deletes the kept files, once the member serves again.
-pub fn discard(member: &Path) {
+pub(crate) fn discard(member: &Path) {
     let kept = member.join(QUARANTINE);
     if let Err(error) = remove_all_if_there(&kept) {
         tracing::warn!("cannot delete {}: {error}", kept.display());

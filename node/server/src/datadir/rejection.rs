@@ -12,14 +12,14 @@ use crate::error::ErrorKind;
 use crate::supervisor::{fail, fail_after};
 
 /// Recovery without a quorum. A rejected startup does not clear the marker of an earlier forced one.
-pub const WITHOUT_QUORUM: &str = "Without a quorum: stop all members, and choose the intact data \
+pub(crate) const WITHOUT_QUORUM: &str = "Without a quorum: stop all members, and choose the intact data \
     directory for which `quorate utl snapshot save --data-dir DIR FILE` (with any --wal-dir) \
     reports the highest term, then index; delete DIR/member/forced if it exists, start that member \
     once with --force-new-cluster, and add the others again with empty directories; writes that it \
     lacks are lost. If it does not start, restore its FILE on all members instead";
 
 /// The recovery steps for one member.
-pub struct Advice {
+pub(crate) struct Advice {
     /// The data directory, quoted for a shell.
     root: String,
     wal: Option<String>,
@@ -33,7 +33,7 @@ pub struct Advice {
 
 impl Advice {
     /// Builds the advice for `member`, whose ID may have been lost with its WAL.
-    pub fn new(config: &Config, member: Option<NodeId>) -> Self {
+    pub(crate) fn new(config: &Config, member: Option<NodeId>) -> Self {
         let urls = url_strings(&config.advertise_peer);
         let alone: Vec<String> = urls.iter().map(|url| format!("{}={url}", config.name)).collect();
         Self {
@@ -48,7 +48,7 @@ impl Advice {
     }
 
     /// Explains how to recover from other members, with and without a quorum.
-    pub fn replace(&self) -> String {
+    pub(crate) fn replace(&self) -> String {
         format!(
             "If the other members have a quorum, replace the member through their --endpoints, \
              skipping any step that is already done: quorate ctl member remove {}, then {}. \
@@ -59,7 +59,7 @@ impl Advice {
     }
 
     /// Explains how to salvage a corrupted directory.
-    pub fn salvage(&self) -> String {
+    pub(crate) fn salvage(&self) -> String {
         self.restore(&format!("--salvage {}", self.directories()))
     }
 
@@ -70,12 +70,12 @@ impl Advice {
     }
 
     /// Explains how to recover from a backend that does not match the WAL.
-    pub fn save_backend(&self) -> String {
+    pub(crate) fn save_backend(&self) -> String {
         self.restore(&format!("--without-log --data-dir {}", self.root))
     }
 
     /// Stops the member. A `disposable` directory is deleted first, if this startup created it.
-    pub fn exit(&self, rejection: Rejection, disposable: Option<&CreatedDirs>) -> ! {
+    pub(crate) fn exit(&self, rejection: Rejection, disposable: Option<&CreatedDirs>) -> ! {
         let Self { root, member, .. } = self;
         let (by, add, replace) = (rejection.by, self.add(), self.replace());
         if rejection.reason == RejectReason::Removed {
@@ -122,7 +122,7 @@ impl Advice {
     }
 
     /// Explains how to add the member to a running cluster.
-    pub fn add(&self) -> String {
+    pub(crate) fn add(&self) -> String {
         let Self { name, peer_urls, .. } = self;
         let wal = if self.wal.is_some() { ", an empty --wal-dir" } else { "" };
         let discovery = if self.uses_discovery { " instead of the discovery flags" } else { "" };
@@ -148,7 +148,7 @@ impl Advice {
 }
 
 /// Logs etcd's line for a removed member. Start scripts wait for it, and then add the member again.
-pub fn log_removal() {
+pub(crate) fn log_removal() {
     tracing::warn!(
         error = "the member has been permanently removed from the cluster",
         "server error"

@@ -11,13 +11,13 @@ use quorate_core::diagnosis::Crashes;
 
 const FILE: &str = "member/running";
 
-pub fn read(data_dir: &Path) -> Crashes {
+pub(crate) fn read(data_dir: &Path) -> Crashes {
     let file = fs::read(data_dir.join(FILE)).ok();
     Crashes::at_startup(file.as_deref(), clock::now().unsigned_abs())
 }
 
 /// Call it once the cluster has admitted this process, because a rejected startup changes no file.
-pub fn create(data_dir: &Path, crashes: &Crashes) {
+pub(crate) fn create(data_dir: &Path, crashes: &Crashes) {
     let path = data_dir.join(FILE);
     if let Err(error) =
         replace_file(&path, &path.with_extension("new"), crashes.to_file().as_bytes())
@@ -27,7 +27,7 @@ pub fn create(data_dir: &Path, crashes: &Crashes) {
 }
 
 /// Call it after a graceful shutdown.
-pub fn remove(data_dir: &Path) {
+pub(crate) fn remove(data_dir: &Path) {
     let path = data_dir.join(FILE);
     if let Err(error) = remove_if_there(&path) {
         tracing::warn!(

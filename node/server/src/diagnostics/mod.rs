@@ -1,9 +1,9 @@
 //! The member's published status, its startup progress and the logs of requests.
 
-pub mod requests;
-pub mod slow;
-pub mod snapshot_progress;
-pub mod status;
-pub mod view;
-pub mod waiting;
-pub mod warnings;
+pub(crate) mod requests;
+pub(crate) mod slow;
+pub(crate) mod snapshot_progress;
+pub(crate) mod status;
+pub(crate) mod view;
+pub(crate) mod waiting;
+pub(crate) mod warnings;

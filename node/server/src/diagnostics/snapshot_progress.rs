@@ -17,7 +17,7 @@ use quorate_core::types::Ticks;
 
 /// The progress of the incoming snapshot, if there is one.
 #[derive(Default)]
-pub struct SnapshotProgress {
+pub(crate) struct SnapshotProgress {
     incoming: Mutex<Option<Incoming>>,
     /// Whether the member has lost its own keyspace.
     lacks_store: AtomicBool,
@@ -32,29 +32,29 @@ struct Incoming {
 }
 
 impl SnapshotProgress {
-    pub fn new(lacks_store: bool) -> Self {
+    pub(crate) fn new(lacks_store: bool) -> Self {
         Self { lacks_store: AtomicBool::new(lacks_store), ..Self::default() }
     }
 
     /// Whether the member has no keyspace, and so cannot serve.
-    pub fn lacks_store(&self) -> bool {
+    pub(crate) fn lacks_store(&self) -> bool {
         self.lacks_store.load(Ordering::Relaxed)
     }
 
     /// Whether a snapshot is being received or installed.
-    pub fn is_receiving(&self) -> bool {
+    pub(crate) fn is_receiving(&self) -> bool {
         self.lock().is_some()
     }
 
     /// Records that a snapshot was installed.
-    pub fn installed(&self) {
+    pub(crate) fn installed(&self) {
         if self.lacks_store.swap(false, Ordering::Relaxed) {
             tracing::info!("recovered the keyspace from a peer");
         }
     }
 
     /// Starts tracking a snapshot of about `total` bytes, or 0 if the size is unknown.
-    pub fn begin(&self, from: impl Display, total: u64) {
+    pub(crate) fn begin(&self, from: impl Display, total: u64) {
         let from = from.to_string();
         tracing::info!(from, "about-bytes" = total, "receiving a snapshot from a peer");
         let download = Download::new(Ticks(0), total);
@@ -63,7 +63,7 @@ impl SnapshotProgress {
     }
 
     /// Records the number of bytes received, and logs progress when it is due.
-    pub fn advance(&self, bytes: u64) {
+    pub(crate) fn advance(&self, bytes: u64) {
         let mut incoming = self.lock();
         let Some(incoming) = &mut *incoming else { return };
         let now = incoming.age();
@@ -73,29 +73,29 @@ impl SnapshotProgress {
     }
 
     /// Records that the download is complete.
-    pub fn begin_install(&self) {
+    pub(crate) fn begin_install(&self) {
         if let Some(incoming) = &mut *self.lock() {
             incoming.is_installing = true;
         }
     }
 
     /// Stops tracking an installed or abandoned snapshot, and returns how long it took.
-    pub fn end(&self) -> Option<Duration> {
+    pub(crate) fn end(&self) -> Option<Duration> {
         self.lock().take().map(|incoming| incoming.started.elapsed())
     }
 
     /// Describes the snapshot in progress for `Status`.
-    pub fn describe(&self) -> Option<String> {
+    pub(crate) fn describe(&self) -> Option<String> {
         self.lock().as_ref().map(Incoming::describe)
     }
 
     /// Like [`Self::describe`], but without the sender's ID.
-    pub fn describe_briefly(&self) -> Option<String> {
+    pub(crate) fn describe_briefly(&self) -> Option<String> {
         self.lock().as_ref().map(|incoming| incoming.describe_from(""))
     }
 
     /// Exports the metrics of the snapshot in progress.
-    pub fn export(&self, scrape: &mut Scrape) {
+    pub(crate) fn export(&self, scrape: &mut Scrape) {
         let incoming = self.lock();
         let sample = |value: &dyn Fn(&Download) -> Option<u64>| {
             let incoming = incoming.as_ref()?;

@@ -13,7 +13,7 @@ use quorate_core::types::{NodeId, Term};
 use tokio::sync::watch;
 
 /// The member's latest Raft status.
-pub struct MemberStatus {
+pub(crate) struct MemberStatus {
     term: AtomicU64,
     is_sole_voter: AtomicBool,
     view: Mutex<View>,
@@ -26,7 +26,7 @@ pub struct MemberStatus {
 }
 
 impl MemberStatus {
-    pub fn new(view: View, standing: Standing) -> Self {
+    pub(crate) fn new(view: View, standing: Standing) -> Self {
         let (leader, _) = watch::channel(view.leader);
         let term = AtomicU64::new(view.term.0);
         let since = Mutex::new(Instant::now());
@@ -36,12 +36,12 @@ impl MemberStatus {
         Self { term, is_sole_voter, view, leader, leader_changes, since, standing }
     }
 
-    pub fn standing(&self) -> MutexGuard<'_, Standing> {
+    pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {
         self.standing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Publishes a new status, and logs stalls and leader changes.
-    pub fn publish(&self, view: View, has_disk_problem: bool) {
+    pub(crate) fn publish(&self, view: View, has_disk_problem: bool) {
         self.term.store(view.term.0, Ordering::Relaxed);
         self.is_sole_voter.store(view.is_sole_voter, Ordering::Relaxed);
         let before = std::mem::replace(&mut *self.lock(), view);
@@ -57,37 +57,37 @@ impl MemberStatus {
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
-    pub fn term(&self) -> Term {
+    pub(crate) fn term(&self) -> Term {
         Term(self.term.load(Ordering::Relaxed))
     }
 
     /// Whether this member alone decided commits, as of the last round.
-    pub fn is_sole_voter(&self) -> bool {
+    pub(crate) fn is_sole_voter(&self) -> bool {
         self.is_sole_voter.load(Ordering::Relaxed)
     }
 
     /// Returns the full status.
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         *self.lock()
     }
 
     /// Whether there is a leader, and no full or hung disk keeps this member from following it.
-    pub fn follows_leader(&self) -> bool {
+    pub(crate) fn follows_leader(&self) -> bool {
         self.leader.borrow().is_some()
     }
 
     /// Subscribes to leader changes. A member with such a disk reports no leader.
-    pub fn leader(&self) -> watch::Receiver<Option<NodeId>> {
+    pub(crate) fn leader(&self) -> watch::Receiver<Option<NodeId>> {
         self.leader.subscribe()
     }
 
     /// Returns how often a new leader became known since startup.
-    pub fn leader_changes(&self) -> u64 {
+    pub(crate) fn leader_changes(&self) -> u64 {
         self.leader_changes.load(Ordering::Relaxed)
     }
 
     /// Returns how long the current leader has been known.
-    pub fn leader_age(&self) -> Duration {
+    pub(crate) fn leader_age(&self) -> Duration {
         self.since.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }
 

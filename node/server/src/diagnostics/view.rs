@@ -31,7 +31,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_millis(100);
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(2);
 const CLOCK_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
-pub struct ClusterView {
+pub(crate) struct ClusterView {
     identity: Identity,
     process: u64,
     started: Instant,
@@ -94,7 +94,7 @@ impl PeerEvidence {
 
 /// A leader's progress with one follower.
 #[derive(Clone, Copy)]
-pub struct Follower {
+pub(crate) struct Follower {
     pub id: NodeId,
     pub match_index: Index,
     pub next_index: Index,
@@ -104,7 +104,7 @@ pub struct Follower {
 impl ClusterView {
     /// `members` are those that startup has found. They serve until the store lists this member, and
     /// without URLs, because only the store knows whether authentication is enabled.
-    pub fn new(
+    pub(crate) fn new(
         identity: Identity,
         mut members: Vec<etcdserverpb::Member>,
         crashes: Crashes,
@@ -126,7 +126,7 @@ impl ClusterView {
         }
     }
 
-    pub async fn get(&self) -> View {
+    pub(crate) async fn get(&self) -> View {
         self.refresh().await;
         let state = self.state.lock();
         View {
@@ -138,7 +138,7 @@ impl ClusterView {
         }
     }
 
-    pub async fn followers(&self) -> Vec<Follower> {
+    pub(crate) async fn followers(&self) -> Vec<Follower> {
         self.refresh().await;
         self.state.lock().followers.clone()
     }
@@ -150,26 +150,26 @@ impl ClusterView {
     }
 
     /// Whether a request waits for the next observation.
-    pub fn is_requested(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         self.is_requested.load(Ordering::Relaxed)
     }
 
-    pub fn on_fsync(&self, duration: Duration) {
+    pub(crate) fn on_fsync(&self, duration: Duration) {
         self.last_fsync.store(duration.as_nanos() as u64, Ordering::Relaxed);
     }
 
-    pub fn on_dial(&self, peer: NodeId, failure: DialFailure) {
+    pub(crate) fn on_dial(&self, peer: NodeId, failure: DialFailure) {
         self.state.lock().peers.entry(peer).or_default().dial_failure = failure;
     }
 
     /// Returns how often this member and a peer have reloaded their peer certificates.
-    pub fn tls_reloads(&self, peer: NodeId) -> [u64; 2] {
+    pub(crate) fn tls_reloads(&self, peer: NodeId) -> [u64; 2] {
         let state = self.state.lock();
         [state.peer_tls_reloads, state.peers.get(&peer).map_or(0, |it| it.tls_reloads)]
     }
 
     /// Whether the last check of a new connection to a peer has failed.
-    pub fn has_dial_problem(&self, peer: NodeId) -> bool {
+    pub(crate) fn has_dial_problem(&self, peer: NodeId) -> bool {
         let state = self.state.lock();
         state
             .peers
@@ -178,20 +178,20 @@ impl ClusterView {
     }
 
     /// Returns the previous value.
-    pub fn set_fails_after_reload(&self, peer: NodeId, fails: bool) -> bool {
+    pub(crate) fn set_fails_after_reload(&self, peer: NodeId, fails: bool) -> bool {
         replace(&mut self.state.lock().peers.entry(peer).or_default().fails_after_reload, fails)
     }
 
-    pub fn set_url_failure(&self, peer: NodeId, failure: DialFailure) {
+    pub(crate) fn set_url_failure(&self, peer: NodeId, failure: DialFailure) {
         self.state.lock().peers.entry(peer).or_default().url_failure = failure;
     }
 
     /// Returns the Unix times at which the certificates of the client and the peer port expire.
-    pub fn certificate_expiries(&self) -> [Option<i64>; 2] {
+    pub(crate) fn certificate_expiries(&self) -> [Option<i64>; 2] {
         self.state.lock().expiries
     }
 
-    pub fn receive(&self, from: NodeId, observation: Observation) {
+    pub(crate) fn receive(&self, from: NodeId, observation: Observation) {
         let lead_ms = u64::try_from(observation.unix_ms.saturating_sub(clock::now())).unwrap_or(0);
         let (mut state, tls_reloads) = (self.state.lock(), observation.peer_tls_reloads);
         state.observations.receive(from, observation, self.started.elapsed());
@@ -207,7 +207,7 @@ impl ClusterView {
     }
 
     /// Makes this member's observation, and returns it.
-    pub fn publish(
+    pub(crate) fn publish(
         &self,
         member: &Member,
         consensus: &Consensus,
@@ -276,7 +276,7 @@ impl ClusterView {
     }
 }
 
-pub fn remove_urls(members: &mut [etcdserverpb::Member]) {
+pub(crate) fn remove_urls(members: &mut [etcdserverpb::Member]) {
     for member in members {
         member.peer_ur_ls.clear();
         member.client_ur_ls.clear();
@@ -284,7 +284,7 @@ pub fn remove_urls(members: &mut [etcdserverpb::Member]) {
 }
 
 /// Follows the certificates of the client and the peer port, which can be replaced at any time.
-pub async fn follow_certificates(member: Arc<Member>, ports: [Option<SharedServer>; 2]) {
+pub(crate) async fn follow_certificates(member: Arc<Member>, ports: [Option<SharedServer>; 2]) {
     while ports.iter().any(Option::is_some) {
         for (index, port) in ports.iter().enumerate() {
             let Some(port) = port else { continue };

@@ -8,13 +8,14 @@ use quorate_core::api::diagnosispb::{Observation, View};
 use quorate_core::wal::Identity;
 
 /// The error in the status of a member that has not caught up since it started.
-pub const STARTING: &str = "this member is starting, and has not caught up yet";
+pub(crate) const STARTING: &str = "this member is starting, and has not caught up yet";
 
 /// The reason given by a member that started without a usable backend.
-pub const NEEDS_STORE: &str = "its backend is corrupted, and it needs a snapshot from a peer";
+pub(crate) const NEEDS_STORE: &str =
+    "its backend is corrupted, and it needs a snapshot from a peer";
 
 /// The condition that a starting member is waiting for.
-pub struct Waiting {
+pub(crate) struct Waiting {
     /// Completes the message `this member cannot serve yet: ..`.
     cause: &'static str,
     /// The latest error or progress message.
@@ -26,12 +27,12 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    pub fn new(cause: &'static str, identity: Option<Identity>) -> Arc<Self> {
+    pub(crate) fn new(cause: &'static str, identity: Option<Identity>) -> Arc<Self> {
         Arc::new(Self { cause, detail: Mutex::default(), identity, since: Instant::now() })
     }
 
     /// Updates the detail. Returns whether it changed, so that the caller logs it only once.
-    pub fn set_detail(&self, detail: &str) -> bool {
+    pub(crate) fn set_detail(&self, detail: &str) -> bool {
         let mut current = self.detail.lock().unwrap_or_else(PoisonError::into_inner);
         let has_changed = *current != detail;
         detail.clone_into(&mut current);
@@ -39,12 +40,12 @@ impl Waiting {
     }
 
     /// Returns the reason for peers. It never changes, so they log it only once.
-    pub fn reason(&self) -> String {
+    pub(crate) fn reason(&self) -> String {
         format!("this member cannot serve yet: {}", self.cause)
     }
 
     /// Returns the member's view. It omits the detail, which can have URLs and paths.
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         let (cluster_id, id) = self.identity.map_or((0, 0), |it| (it.cluster.0, it.member.0));
         let (release, errors) = (version::OWN.to_owned(), vec![self.reason()]);
         let observations = vec![Observation { id, release, errors, ..Observation::default() }];
@@ -52,7 +53,7 @@ impl Waiting {
     }
 
     /// Returns the reason with the latest detail, for clients and operators.
-    pub fn detailed_reason(&self) -> String {
+    pub(crate) fn detailed_reason(&self) -> String {
         let detail = self.detail.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let colon = if detail.is_empty() { "" } else { ": " };
         format!("{}{colon}{detail}", self.reason())

@@ -10,7 +10,7 @@ use quorate_core::api::diagnosispb::{Warning, WarningCause};
 use quorate_core::diagnosis::Warnings;
 use quorate_core::types::NodeId;
 
-pub struct MemberWarnings {
+pub(crate) struct MemberWarnings {
     started: Instant,
     state: Mutex<State>,
     /// The requests that were rejected for overload. Their path must not take a lock.
@@ -24,32 +24,32 @@ struct State {
 }
 
 impl MemberWarnings {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         // An embedding program may have run other members before.
         let counters = [(WarningCause::FileDescriptors, descriptors::shortages())].into();
         let state = Mutex::new(State { warnings: Warnings::default(), counters });
         Self { started: Instant::now(), state, overloads: AtomicU64::new(0) }
     }
 
-    pub fn record(&self, cause: WarningCause, peer: Option<NodeId>) {
+    pub(crate) fn record(&self, cause: WarningCause, peer: Option<NodeId>) {
         self.state.lock().warnings.record(cause, peer, self.started.elapsed());
     }
 
-    pub fn clear(&self, cause: WarningCause) {
+    pub(crate) fn clear(&self, cause: WarningCause) {
         self.state.lock().warnings.clear(cause);
     }
 
     /// Records the warning if an attempt has failed, and otherwise clears it.
-    pub fn on_attempt(&self, cause: WarningCause, is_ok: bool) {
+    pub(crate) fn on_attempt(&self, cause: WarningCause, is_ok: bool) {
         if is_ok { self.clear(cause) } else { self.record(cause, None) }
     }
 
-    pub fn count_overload(&self) {
+    pub(crate) fn count_overload(&self) {
         self.overloads.fetch_add(1, Ordering::Relaxed);
     }
 
     /// `rejected_clients` is the number of connections that the client port has rejected.
-    pub fn list(&self, rejected_clients: u64) -> Vec<Warning> {
+    pub(crate) fn list(&self, rejected_clients: u64) -> Vec<Warning> {
         let (mut state, now) = (self.state.lock(), self.started.elapsed());
         for (cause, count) in [
             (WarningCause::ConnectionLimit, rejected_clients),

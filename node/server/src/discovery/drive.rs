@@ -22,7 +22,7 @@ const TICK_INTERVAL: Ticks = Ticks(10);
 type Pending<'a> = Option<(u64, Pin<Box<dyn Future<Output = RegistryResponse> + Send + 'a>>)>;
 
 /// A v3 or v2 discovery service.
-pub enum DiscoveryService<'a> {
+pub(crate) enum DiscoveryService<'a> {
     /// A v3 service, and the discovery token.
     V3(registry::RegistryClient, &'a str),
     V2(&'a Service),
@@ -46,7 +46,7 @@ impl DiscoveryService<'_> {
 }
 
 /// Runs the registration to completion, and returns the values that the initial members registered.
-pub async fn drive(
+pub(crate) async fn drive(
     mut machine: Registration,
     service: &DiscoveryService<'_>,
     waiting: &Waiting,

@@ -8,7 +8,7 @@ use crate::config::discovery::Discovery;
 use crate::config::{Config, url_strings};
 
 /// Names the discovery service, as the prefix of an error.
-pub fn source(discovery: &Discovery) -> String {
+pub(crate) fn source(discovery: &Discovery) -> String {
     match discovery {
         Discovery::Domain(_) => "--discovery-srv".to_owned(),
         Discovery::Registry(registry) => {
@@ -20,7 +20,7 @@ pub fn source(discovery: &Discovery) -> String {
 }
 
 /// Explains why the registration failed and how to fix it.
-pub fn rejected(config: &Config, discovery: &Discovery, reason: &DiscoveryError) -> String {
+pub(crate) fn rejected(config: &Config, discovery: &Discovery, reason: &DiscoveryError) -> String {
     let advice = match reason {
         DiscoveryError::NoSize | DiscoveryError::BadSize(_) => {
             format!(
@@ -56,7 +56,7 @@ pub fn rejected(config: &Config, discovery: &Discovery, reason: &DiscoveryError)
 }
 
 /// Explains that discovery cannot be used with `--initial-cluster-state existing`.
-pub fn cannot_join(config: &Config) -> String {
+pub(crate) fn cannot_join(config: &Config) -> String {
     format!(
         "--initial-cluster-state is existing, but discovery can only bootstrap a new cluster: {}",
         how_to_add(config)

@@ -33,7 +33,7 @@ const V2_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns `config` with the discovered initial members. Waits indefinitely, and reports progress
 /// to `waiting`.
-pub async fn discover(
+pub(crate) async fn discover(
     config: &Config,
     discovery: &Discovery,
     waiting: &Waiting,

@@ -11,7 +11,7 @@ use crate::config::{Config, url_strings};
 use crate::error::{Classify, Error, ErrorKind};
 
 /// Returns `config` with the initial members listed in DNS.
-pub async fn discover(config: &Config, domain: &Domain) -> Result<Config, Error> {
+pub(crate) async fn discover(config: &Config, domain: &Domain) -> Result<Config, Error> {
     let records = domain
         .records(SrvService::Members)
         .await

@@ -36,24 +36,24 @@ const PERMANENT_ERRORS: [&str; 5] = [
 ];
 
 /// A connection to the discovery service.
-pub struct RegistryClient {
+pub(crate) struct RegistryClient {
     client: Client,
     /// The key prefix of member entries.
     prefix: String,
 }
 
 /// Returns the key prefix for a token.
-pub fn prefix(token: &str) -> String {
+pub(crate) fn prefix(token: &str) -> String {
     format!("/_etcd/registry/{token}/")
 }
 
 /// Returns the key that holds the cluster size.
-pub fn size_key(token: &str) -> String {
+pub(crate) fn size_key(token: &str) -> String {
     format!("{}_config/size", prefix(token))
 }
 
 impl RegistryClient {
-    pub fn new(registry: &Registry) -> Result<Self, Error> {
+    pub(crate) fn new(registry: &Registry) -> Result<Self, Error> {
         let client = Client::with_given_timeout(&registry.client)
             .map_err(Failure::into_text)
             .or_kind(ErrorKind::Startup)?;
@@ -61,12 +61,12 @@ impl RegistryClient {
     }
 
     /// Returns the error of the last connection attempt, if TLS caused it.
-    pub fn tls_error(&self) -> Option<String> {
+    pub(crate) fn tls_error(&self) -> Option<String> {
         self.client.take_tls_error()
     }
 
     /// Sends one request.
-    pub async fn send(&self, token: &str, request: RegistryRequest) -> RegistryResponse {
+    pub(crate) async fn send(&self, token: &str, request: RegistryRequest) -> RegistryResponse {
         let response = match request {
             RegistryRequest::Size => self.size(token).await,
             RegistryRequest::Entries => self.entries().await,

@@ -15,7 +15,7 @@ use super::release::minor_of;
 
 /// The position, versions and membership in the database.
 #[derive(Default)]
-pub struct Backend {
+pub(crate) struct Backend {
     /// The consistent index.
     pub applied: u64,
     /// The term at that index, since etcd 3.5.
@@ -37,7 +37,7 @@ pub struct Backend {
 /// Raft's own view of the membership.
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default)]
-pub struct Configuration {
+pub(crate) struct Configuration {
     #[prost(uint64, repeated, tag = "1")]
     pub voters: Vec<u64>,
     #[prost(uint64, repeated, tag = "2")]
@@ -52,7 +52,7 @@ struct Role {
     permissions: Vec<Permission>,
 }
 
-pub fn read_backend(database: &Database<&DatabaseFile>) -> Result<Backend, String> {
+pub(crate) fn read_backend(database: &Database<&DatabaseFile>) -> Result<Backend, String> {
     let (meta, cluster) = (read_bucket(database, "meta")?, read_bucket(database, "cluster")?);
     let get = |key: &str| meta.get(key.as_bytes());
     let id = |key: &Bytes| u64::from_str_radix(str::from_utf8(key).ok()?, 16).ok();

@@ -8,14 +8,14 @@ use std::fmt;
 
 /// An entry whose result is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Blocked {
+pub(crate) struct Blocked {
     pub index: u64,
     pub cause: Cause,
 }
 
 /// Why the result of an entry is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
+pub(crate) enum Cause {
     UnknownKind,
     UnknownRelease,
     Unsupported,

@@ -71,7 +71,7 @@ pub struct Membership {
 }
 
 /// Reads the membership. `snap` is the directory of the snapshot files.
-pub fn read(snap: &Path, backend: &Backend, log: &Log) -> Result<Membership, String> {
+pub(crate) fn read(snap: &Path, backend: &Backend, log: &Log) -> Result<Membership, String> {
     let files =
         numbered_files(snap, "snap").map_err(|error| format!("{}: {error}", snap.display()));
     let snapshots = files?.into_iter().rev();

@@ -32,8 +32,8 @@ use self::wal::Log;
 use crate::datadir::foreign::belongs_to_etcd;
 
 pub use self::members::{Member, Members, Membership};
-pub use self::position::Position;
-pub use self::wal::numbered_files;
+pub(crate) use self::position::Position;
+pub(crate) use self::wal::numbered_files;
 
 /// etcd's default `--election-timeout`.
 const DEFAULT_ELECTION: Ticks = Ticks::from_millis(1000);
@@ -53,12 +53,12 @@ pub struct Etcd {
 }
 
 /// Returns the path of etcd's database.
-pub fn database_path(data: &Path) -> PathBuf {
+pub(crate) fn database_path(data: &Path) -> PathBuf {
     data.join("member/snap/db")
 }
 
 /// Returns the WAL directory, given `--data-dir` and `--wal-dir`.
-pub fn wal_path(data: &Path, wal: Option<&Path>) -> PathBuf {
+pub(crate) fn wal_path(data: &Path, wal: Option<&Path>) -> PathBuf {
     wal.map_or_else(|| data.join("member/wal"), Path::to_owned)
 }
 
@@ -83,7 +83,11 @@ pub fn read(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
 
 /// Reads a directory without locking it. If etcd is running, a compaction can make this fail.
 /// `election` is etcd's election timeout, which sets the minimum TTL of a lease.
-pub fn read_unlocked(data: &Path, wal: Option<&Path>, election: Ticks) -> Result<Etcd, String> {
+pub(crate) fn read_unlocked(
+    data: &Path,
+    wal: Option<&Path>,
+    election: Ticks,
+) -> Result<Etcd, String> {
     convert(data, wal, election)?.map_err(|blocked| blocked.to_string())
 }
 
@@ -120,7 +124,7 @@ fn convert(
 }
 
 /// Keeps etcd from opening its database until the file is closed. Fails if etcd is running.
-pub fn lock(data: &Path) -> Result<File, String> {
+pub(crate) fn lock(data: &Path) -> Result<File, String> {
     let path = database_path(data);
     let file = File::open(&path).map_err(|error| format!("open {}: {error}", path.display()))?;
     match file.try_lock_shared() {

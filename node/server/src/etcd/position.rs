@@ -11,7 +11,7 @@ use super::wal::Log;
 use super::{Membership, database_path, members, read_backend, wal_path};
 
 /// The position of one member.
-pub struct Position {
+pub(crate) struct Position {
     /// The member that owns the directory.
     pub owner: Identity,
     /// The last entry of its WAL.
@@ -26,7 +26,7 @@ pub struct Position {
 
 impl Position {
     /// Reads a data directory. `wal` is the WAL directory, if that is elsewhere.
-    pub fn read(data: &Path, wal: Option<&Path>) -> Result<Self, String> {
+    pub(crate) fn read(data: &Path, wal: Option<&Path>) -> Result<Self, String> {
         let (path, wal) = (database_path(data), wal_path(data, wal));
         let in_database = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let file = DatabaseFile::open(&path).map_err(|error| in_database(&error))?;

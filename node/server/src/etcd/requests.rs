@@ -17,7 +17,7 @@ use super::wal::{Entry, REQUEST};
 
 /// The sender of a request, while authentication is enabled.
 #[derive(Clone, PartialEq, Message)]
-pub struct Header {
+pub(crate) struct Header {
     #[prost(string, tag = "2")]
     pub user: String,
     #[prost(uint64, tag = "3")]
@@ -26,7 +26,7 @@ pub struct Header {
 
 /// etcd's `InternalRaftRequest`.
 #[derive(Clone, PartialEq, Message)]
-pub struct Request {
+pub(crate) struct Request {
     #[prost(message, optional, tag = "100")]
     pub header: Option<Header>,
     /// `None` if the kind is unknown.
@@ -40,7 +40,7 @@ pub struct Request {
 
 /// The body of a request. Those that the conversion does not need stay encoded.
 #[derive(Clone, PartialEq, Oneof)]
-pub enum Kind {
+pub(crate) enum Kind {
     #[prost(message, tag = "2")]
     V2(v2::Request),
     #[prost(bytes = "bytes", tag = "3")]
@@ -106,13 +106,13 @@ pub enum Kind {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Checkpoints {
+pub(crate) struct Checkpoints {
     #[prost(message, repeated, tag = "1")]
     pub leases: Vec<Checkpoint>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Checkpoint {
+pub(crate) struct Checkpoint {
     #[prost(int64, tag = "1")]
     pub id: i64,
     /// The remaining TTL, or 0 after a renewal.
@@ -121,13 +121,13 @@ pub struct Checkpoint {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct SetClusterVersion {
+pub(crate) struct SetClusterVersion {
     #[prost(bytes = "bytes", tag = "1")]
     pub version: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct SetAttributes {
+pub(crate) struct SetAttributes {
     #[prost(uint64, tag = "1")]
     pub member: u64,
     #[prost(message, optional, tag = "2")]
@@ -136,14 +136,14 @@ pub struct SetAttributes {
 
 #[derive(Clone, PartialEq, Message, serde::Deserialize)]
 #[serde(default)]
-pub struct Attributes {
+pub(crate) struct Attributes {
     #[prost(string, tag = "1")]
     name: String,
 }
 
 impl Request {
     /// Returns `None` if the data is malformed. A v2 request is usually logged without a wrapper.
-    pub fn parse(data: &Bytes) -> Option<Self> {
+    pub(crate) fn parse(data: &Bytes) -> Option<Self> {
         match v2::Request::parse(data) {
             Some(request) => Some(Self { header: None, kind: Some(Kind::V2(request)) }),
             None => Self::decode(data.clone()).ok(),
@@ -153,12 +153,12 @@ impl Request {
 
 impl Kind {
     /// Decodes the request in an entry, if it has a known one.
-    pub fn of(entry: &Entry) -> Option<Self> {
+    pub(crate) fn of(entry: &Entry) -> Option<Self> {
         (entry.kind == REQUEST).then(|| Request::parse(&entry.data)?.kind)?
     }
 
     /// Returns the ID and name that a starting member publishes, if this is such a request.
-    pub fn published_name(&self) -> Option<(u64, String)> {
+    pub(crate) fn published_name(&self) -> Option<(u64, String)> {
         if let Self::SetAttributes(set) = self {
             return Some((set.member, set.attributes.clone()?.name));
         }
@@ -169,7 +169,7 @@ impl Kind {
     }
 
     /// Returns the new cluster version, if this request sets it.
-    pub fn cluster_version(&self) -> Option<&Bytes> {
+    pub(crate) fn cluster_version(&self) -> Option<&Bytes> {
         if let Self::SetClusterVersion(set) = self {
             return Some(&set.version);
         }

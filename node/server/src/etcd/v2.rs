@@ -13,7 +13,7 @@ use super::wal::{Log, numbered_files};
 
 /// A v2 request in the WAL.
 #[derive(Clone, PartialEq, Message)]
-pub struct Request {
+pub(crate) struct Request {
     #[prost(bytes = "bytes", tag = "2")]
     pub method: Bytes,
     #[prost(bytes = "bytes", tag = "3")]
@@ -46,14 +46,14 @@ struct Metadata {
 
 impl Request {
     /// Returns `None` if an entry's data is not a v2 request.
-    pub fn parse(data: &Bytes) -> Option<Self> {
+    pub(crate) fn parse(data: &Bytes) -> Option<Self> {
         let methods: [&[u8]; 6] = [b"PUT", b"POST", b"DELETE", b"GET", b"QGET", b"SYNC"];
         Self::decode(data.clone()).ok().filter(|request| methods.contains(&&request.method[..]))
     }
 }
 
 /// Returns `None` for a corrupt file, which etcd skips too, and for one without a v2 store.
-pub fn read_snapshot(path: &Path) -> Option<(Value, Configuration)> {
+pub(crate) fn read_snapshot(path: &Path) -> Option<(Value, Configuration)> {
     let file = SnapshotFile::decode(Bytes::from(fs::read(path).ok()?)).ok()?;
     if crc32c::crc32c(&file.snapshot) != file.checksum {
         return None;
@@ -63,7 +63,7 @@ pub fn read_snapshot(path: &Path) -> Option<(Value, Configuration)> {
 }
 
 /// Whether the latest snapshot in `snap` has keys of clients, or a later entry writes one.
-pub fn has_keys(snap: &Path, log: &Log) -> bool {
+pub(crate) fn has_keys(snap: &Path, log: &Log) -> bool {
     let files = numbered_files(snap, "snap").unwrap_or_default();
     let latest = files.iter().rev().find_map(|(path, index)| Some((*index, read_snapshot(path)?)));
     let (index, (store, _)) = latest.unwrap_or_default();

@@ -25,8 +25,8 @@ const HARD_STATE: i64 = 3;
 const CHECKSUM: i64 = 4;
 const SNAPSHOT: i64 = 5;
 /// Kinds of entries.
-pub const REQUEST: i32 = 0;
-pub const CONF_CHANGE: i32 = 1;
+pub(crate) const REQUEST: i32 = 0;
+pub(crate) const CONF_CHANGE: i32 = 1;
 
 #[derive(Clone, PartialEq, Message)]
 struct Record {
@@ -62,7 +62,7 @@ struct SnapshotMarker {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Entry {
+pub(crate) struct Entry {
     #[prost(int32, tag = "1")]
     pub kind: i32,
     #[prost(uint64, tag = "2")]
@@ -75,7 +75,7 @@ pub struct Entry {
 
 /// The contents of a WAL.
 #[derive(Default)]
-pub struct Log {
+pub(crate) struct Log {
     /// Entries by index.
     pub entries: BTreeMap<u64, Entry>,
     /// The member that wrote it.
@@ -90,7 +90,7 @@ pub struct Log {
 
 impl Log {
     /// Reads all segments in a directory.
-    pub fn read(wal: &Path) -> Result<Self, String> {
+    pub(crate) fn read(wal: &Path) -> Result<Self, String> {
         let files = numbered_files(wal, "wal").map_err(|error| error.to_string())?;
         if files.is_empty() {
             return Err(
@@ -118,7 +118,7 @@ impl Log {
     }
 
     /// Returns the entries that a database lacks if it has applied index `applied`.
-    pub fn after(&self, applied: u64) -> Result<impl Iterator<Item = &Entry>, String> {
+    pub(crate) fn after(&self, applied: u64) -> Result<impl Iterator<Item = &Entry>, String> {
         let last = self.last().index.0;
         if last < applied {
             return Err(format!(
@@ -143,21 +143,21 @@ impl Log {
     }
 
     /// Returns the end of the log: its last entry, or a snapshot that was received later.
-    pub fn last(&self) -> LogId {
+    pub(crate) fn last(&self) -> LogId {
         let last = self.entries.values().next_back();
         let last = last.map(|last| LogId { index: Index(last.index), term: Term(last.term) });
         last.filter(|last| last.index > self.snapshot.index).unwrap_or(self.snapshot)
     }
 
     /// Returns the term of the entry at `index`, or of the last earlier one in this WAL.
-    pub fn term_up_to(&self, index: Index) -> Term {
+    pub(crate) fn term_up_to(&self, index: Index) -> Term {
         let entry = self.entries.range(..=index.0).next_back().map(|(_, entry)| Term(entry.term));
         entry.max((self.snapshot.index <= index).then_some(self.snapshot.term)).unwrap_or_default()
     }
 
     /// Whether a restore wrote this WAL, and no leader has appended to it. A restore writes one entry
     /// of term 1 for each member, and a snapshot of them.
-    pub fn is_restored(&self) -> bool {
+    pub(crate) fn is_restored(&self) -> bool {
         self.snapshot.term == Term(1) && self.last() == self.snapshot
     }
 
@@ -192,7 +192,7 @@ impl Log {
 
 /// Lists the files named `<16 hex digits>-<index in 16 hex digits>.<extension>`, oldest first, each
 /// with its index. Like etcd, it ignores all other files.
-pub fn numbered_files(directory: &Path, extension: &str) -> io::Result<Vec<(PathBuf, u64)>> {
+pub(crate) fn numbered_files(directory: &Path, extension: &str) -> io::Result<Vec<(PathBuf, u64)>> {
     let number = |hex: &str| u64::from_str_radix(hex, 16).ok().filter(|_| hex.len() == 16);
     let index = |name: &str| {
         let (first, index) = name.strip_suffix(extension)?.strip_suffix('.')?.split_once('-')?;

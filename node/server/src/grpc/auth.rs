@@ -31,7 +31,7 @@ use crate::auth::PasswordCheck;
 use crate::member::Member;
 
 /// The Auth service.
-pub struct Auth(pub Arc<Member>);
+pub(crate) struct Auth(pub Arc<Member>);
 
 impl Auth {
     async fn change<T>(

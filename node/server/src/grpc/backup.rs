@@ -29,10 +29,10 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// less.
 const CHUNK_BYTES: usize = 256 << 10;
 /// The memory of a backup in progress: its loaded values, their pages, and the pieces in transit.
-pub const MEMORY: usize = 3 * STEP_BYTES;
+pub(crate) const MEMORY: usize = 3 * STEP_BYTES;
 
 /// The messages of one backup.
-pub struct BackupStream {
+pub(crate) struct BackupStream {
     member: Arc<Member>,
     /// `None` once the checksum has been produced.
     backup: Option<(Backup, digest::Context)>,
@@ -47,7 +47,9 @@ pub struct BackupStream {
 
 impl BackupStream {
     /// Starts a backup of the current state.
-    pub fn start(member: Arc<Member>) -> impl Stream<Item = Result<SnapshotResponse, Status>> {
+    pub(crate) fn start(
+        member: Arc<Member>,
+    ) -> impl Stream<Item = Result<SnapshotResponse, Status>> {
         let version = member.store().version().release.to_semver();
         let backup = Some((member.store().back_up(), digest::Context::new(&SHA256)));
         let (unsent, begin) = (Bytes::new(), Instant::now());

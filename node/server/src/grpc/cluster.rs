@@ -22,7 +22,7 @@ use crate::member::Member;
 use crate::member::threads::random_id;
 
 /// The Cluster service.
-pub struct Cluster(pub Arc<Member>);
+pub(crate) struct Cluster(pub Arc<Member>);
 
 /// The result of a change: the header, the affected member and all members.
 type ChangeResult = (Option<ResponseHeader>, Option<MemberInfo>, Vec<MemberInfo>);
@@ -99,19 +99,19 @@ impl cluster_server::Cluster for Cluster {
 }
 
 /// Combines a change with this member's validation settings.
-pub fn member_change(change: Change, flags: MembershipRules) -> MemberChange {
+pub(crate) fn member_change(change: Change, flags: MembershipRules) -> MemberChange {
     let MembershipRules { strict, most_learners } = flags;
     MemberChange { change: Some(change), strict, most_learners, ..MemberChange::default() }
 }
 
 /// Builds the change that adds a member with these URLs.
-pub fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
+pub(crate) fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
     // A random ID is unused even if this member has not applied the latest removal yet.
     Change::Add(MemberInfo { id: random_id(), peer_ur_ls, is_learner, ..MemberInfo::default() })
 }
 
 /// Checks that there is at least one peer URL, and that all are valid.
-pub fn check_urls(urls: &[String]) -> Result<(), Status> {
+pub(crate) fn check_urls(urls: &[String]) -> Result<(), Status> {
     let is_valid = |url: &String| url.parse::<Url>().is_ok();
     let all_valid = !urls.is_empty() && urls.iter().all(is_valid);
     if all_valid { Ok(()) } else { Err(status(RequestError::InvalidMemberUrls)) }

@@ -17,7 +17,7 @@ use super::lock_task::{LockReply, serve, spawn};
 use crate::member::Member;
 
 /// The Election service.
-pub struct Election(pub Arc<Member>);
+pub(crate) struct Election(pub Arc<Member>);
 
 #[async_trait]
 impl election_server::Election for Election {

@@ -31,7 +31,7 @@ use crate::member::Member;
 const ALL: &str = "";
 
 /// The Health service.
-pub struct Health(pub Arc<Member>);
+pub(crate) struct Health(pub Arc<Member>);
 
 #[async_trait]
 impl health_server::Health for Health {

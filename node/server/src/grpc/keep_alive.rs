@@ -40,7 +40,7 @@ const READ_BATCH: usize = 4096;
 type ResponseSender = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
 
 /// The client of a stream.
-pub struct Client {
+pub(crate) struct Client {
     /// Its identity when the stream was opened.
     pub subject: Subject,
     /// Its simple token, whose expiry each renewal resets (AU-13).
@@ -48,7 +48,7 @@ pub struct Client {
 }
 
 /// Spawns the task for a stream, and returns its responses.
-pub fn spawn(
+pub(crate) fn spawn(
     member: &Arc<Member>,
     requests: Streaming<LeaseKeepAliveRequest>,
     client: Client,

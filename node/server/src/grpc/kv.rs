@@ -37,7 +37,7 @@ enum Encoded {
 }
 
 /// Serves a request of at most `limit` bytes.
-pub fn serve(
+pub(crate) fn serve(
     member: Arc<Member>,
     request: Request<RequestBody>,
     limit: usize,

@@ -20,7 +20,7 @@ use crate::member::delivery::Delivery;
 use crate::responses::Supervision;
 
 /// The Lease service.
-pub struct Lease(pub Arc<Member>);
+pub(crate) struct Lease(pub Arc<Member>);
 
 #[async_trait]
 impl lease_server::Lease for Lease {

@@ -11,7 +11,7 @@ use super::lock_task::serve;
 use crate::member::Member;
 
 /// The Lock service.
-pub struct Lock(pub Arc<Member>);
+pub(crate) struct Lock(pub Arc<Member>);
 
 #[async_trait]
 impl lock_server::Lock for Lock {

@@ -34,7 +34,7 @@ use crate::member::threads::hub::HubTask;
 use crate::metrics::calls::timeout;
 
 /// A response on its way to the client.
-pub struct LockReply {
+pub(crate) struct LockReply {
     result: Result<LockResponse, Failure>,
     /// Confirms to the task that the client received it.
     receipt: oneshot::Sender<()>,
@@ -42,7 +42,7 @@ pub struct LockReply {
 
 impl LockReply {
     /// Confirms receipt and returns the response.
-    pub fn accept(self) -> Result<LockResponse, Status> {
+    pub(crate) fn accept(self) -> Result<LockResponse, Status> {
         // This fails only if the task has exited.
         let _ = self.receipt.send(());
         self.result.map_err(|error| {
@@ -53,7 +53,7 @@ impl LockReply {
 }
 
 /// Starts a request. Dropping the receiver cancels it.
-pub fn spawn<T>(
+pub(crate) fn spawn<T>(
     member: &Arc<Member>,
     mut request: Request<T>,
     translate: impl FnOnce(T) -> LockCall,
@@ -69,7 +69,7 @@ pub fn spawn<T>(
 }
 
 /// Executes a unary request.
-pub async fn serve<T>(
+pub(crate) async fn serve<T>(
     member: &Arc<Member>,
     request: Request<T>,
     translate: impl FnOnce(T) -> LockCall,

@@ -30,7 +30,7 @@ use crate::member::Member;
 use crate::responses::{FailureMode, Supervision};
 
 /// The Maintenance service.
-pub struct Maintenance(pub Arc<Member>);
+pub(crate) struct Maintenance(pub Arc<Member>);
 
 #[async_trait]
 impl maintenance_server::Maintenance for Maintenance {

@@ -1,23 +1,23 @@
 //! The gRPC services. Each converts a request into a `Call`, has the member execute it
 //! (`member/calls.rs`), and converts the result into a response.
 
-pub mod auth;
+pub(crate) mod auth;
 mod backup;
-pub mod cluster;
-pub mod election;
-pub mod health;
+pub(crate) mod cluster;
+pub(crate) mod election;
+pub(crate) mod health;
 mod keep_alive;
-pub mod kv;
-pub mod lease;
-pub mod lock;
+pub(crate) mod kv;
+pub(crate) mod lease;
+pub(crate) mod lock;
 mod lock_task;
-pub mod maintenance;
-pub mod range_stream;
-pub mod tracking;
-pub mod unary;
-pub mod usage;
-pub mod view;
-pub mod watch;
+pub(crate) mod maintenance;
+pub(crate) mod range_stream;
+pub(crate) mod tracking;
+pub(crate) mod unary;
+pub(crate) mod usage;
+pub(crate) mod view;
+pub(crate) mod watch;
 
 use std::future::pending;
 use std::time::Duration;
@@ -35,7 +35,7 @@ use tonic::{Request, Status};
 use crate::member::Member;
 
 /// Executes a client request, which `translate` converts for the router.
-pub async fn serve<T>(
+pub(crate) async fn serve<T>(
     member: &Member,
     request: Request<T>,
     translate: impl FnOnce(T) -> RouterRequest,
@@ -46,7 +46,7 @@ pub async fn serve<T>(
 }
 
 /// Waits until a client may open a stream, and returns its identity.
-pub async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, Status> {
+pub(crate) async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, Status> {
     let call = Call { caller, request: RouterRequest::Stream };
     match member.calls().call(call).await.map_err(status)? {
         RouterResponse::Stream(client) => Ok(client),
@@ -55,18 +55,18 @@ pub async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, St
 }
 
 /// Panics because the router returned the wrong kind of response.
-pub fn unexpected(request: &str, response: &RouterResponse) -> ! {
+pub(crate) fn unexpected(request: &str, response: &RouterResponse) -> ! {
     panic!("a {request} got an unexpected response: {response:?}")
 }
 
 /// Extracts the client's credentials, and whether it requires a leader (NL-2).
-pub fn caller(member: &Member, metadata: &MetadataMap, extensions: &Extensions) -> Caller {
+pub(crate) fn caller(member: &Member, metadata: &MetadataMap, extensions: &Extensions) -> Caller {
     let credentials = member.auth.credentials(metadata.as_ref(), extensions);
     Caller::Client { needs_leader: asks_for_leader(metadata), credentials }
 }
 
 /// Detects a prolonged loss of the leader, for a stream that requires one.
-pub struct LeaderWatch {
+pub(crate) struct LeaderWatch {
     /// `None` if the client does not require a leader.
     leader: Option<Receiver<Option<NodeId>>>,
     timeout: Duration,
@@ -74,14 +74,14 @@ pub struct LeaderWatch {
 
 impl LeaderWatch {
     /// Reads the client's leader requirement from the metadata (NL-2).
-    pub fn new(metadata: &MetadataMap, member: &Member) -> Self {
+    pub(crate) fn new(metadata: &MetadataMap, member: &Member) -> Self {
         let leader = asks_for_leader(metadata).then(|| member.status.leader());
         Self { leader, timeout: member.leader_timeout }
     }
 
     /// Waits until there has been no leader for too long. Never completes unless the client
     /// requires one.
-    pub async fn lost(self) -> Status {
+    pub(crate) async fn lost(self) -> Status {
         let Some(mut leader) = self.leader else { return pending().await };
         loop {
             let is_stopped = leader.wait_for(Option::is_none).await.is_err();

@@ -41,7 +41,7 @@ struct Pages {
 }
 
 /// Starts a stream for a request of at most `limit` bytes. An error before the first page has no body.
-pub async fn serve(
+pub(crate) async fn serve(
     member: Arc<Member>,
     request: Request<RequestBody>,
     limit: usize,

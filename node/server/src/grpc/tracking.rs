@@ -34,7 +34,7 @@ struct StreamBody {
 
 /// Finishes a call, or wraps a streamed body that will. `status` is the code in the headers, if
 /// any.
-pub fn track_response(
+pub(crate) fn track_response(
     call: Call,
     status: Option<usize>,
     mut response: Response<Body>,

@@ -26,7 +26,7 @@ use tonic::codec::Codec as _;
 use tonic::{Status, Streaming};
 
 /// Reads the only message of a request, of at most `limit` bytes.
-pub async fn receive<Q: Message + Default + 'static>(
+pub(crate) async fn receive<Q: Message + Default + 'static>(
     mut body: RequestBody,
     limit: usize,
 ) -> Result<Q, Status> {
@@ -49,12 +49,12 @@ async fn reassemble<Q: Message + Default + 'static>(
 }
 
 /// Encodes a small message with its gRPC prefix.
-pub fn encode(message: &impl Message) -> Bytes {
+pub(crate) fn encode(message: &impl Message) -> Bytes {
     encode_with(message.encoded_len(), |out| message.encode_raw(out))
 }
 
 /// Encodes the gRPC prefix and a message of `len` bytes, which `write` appends.
-pub fn encode_with(len: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
+pub(crate) fn encode_with(len: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut out = BytesMut::with_capacity(PREFIX + len);
     out.put_u8(0);
     out.put_u32(u32::try_from(len).expect("a large message is sent in pieces"));
@@ -63,7 +63,7 @@ pub fn encode_with(len: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
 }
 
 /// Builds a successful gRPC response.
-pub fn success(body: Body) -> Response<Body> {
+pub(crate) fn success(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     let grpc = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(header::CONTENT_TYPE, grpc);
@@ -71,7 +71,7 @@ pub fn success(body: Body) -> Response<Body> {
 }
 
 /// Builds the body of a successful response with one encoded message.
-pub fn body(message: Bytes) -> Body {
+pub(crate) fn body(message: Bytes) -> Body {
     Body::new(OneMessage { message: Some(message), ended: false }.map_err(|never| match never {}))
 }
 

@@ -19,7 +19,7 @@ use crate::member::Member;
 const RECORDS_PER_STEP: usize = 1000;
 
 /// Quorate's own service for inspecting the keyspace.
-pub struct Keyspace(pub Arc<Member>);
+pub(crate) struct Keyspace(pub Arc<Member>);
 
 #[async_trait]
 impl keyspace_server::Keyspace for Keyspace {

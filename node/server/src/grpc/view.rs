@@ -18,7 +18,7 @@ use super::unary;
 use crate::diagnostics::view::remove_urls;
 use crate::member::Member;
 
-pub async fn serve(
+pub(crate) async fn serve(
     member: Arc<Member>,
     mut request: Request<Incoming>,
     remote: Arc<Remote>,
@@ -32,7 +32,7 @@ pub async fn serve(
     Ok(response(&view))
 }
 
-pub fn response(view: &View) -> Response<Body> {
+pub(crate) fn response(view: &View) -> Response<Body> {
     unary::success(unary::body(unary::encode(view)))
 }
 

@@ -35,10 +35,10 @@ use crate::metrics::calls::StreamKind;
 use crate::responses::{Client, FailureMode, Pinned, supervise};
 
 /// The path of the service's only method.
-pub const PATH: &str = "/etcdserverpb.Watch/Watch";
+pub(crate) const PATH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Opens a watch stream. `limit` is the maximum size of one request.
-pub async fn serve(
+pub(crate) async fn serve(
     member: &Arc<Member>,
     request: Request<RequestBody>,
     limit: usize,

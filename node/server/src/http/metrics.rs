@@ -16,7 +16,7 @@ use crate::link::Peers;
 use crate::member::Member;
 
 /// Renders all metrics.
-pub fn render(member: &Member, peers: &Peers) -> String {
+pub(crate) fn render(member: &Member, peers: &Peers) -> String {
     let mut scrape = Scrape::default();
     let scrapes = &member.metrics.scrapes;
     scrapes.running.inc();
@@ -35,7 +35,7 @@ pub fn render(member: &Member, peers: &Peers) -> String {
 }
 
 /// Renders the metrics of a starting member that is waiting for its peers.
-pub fn render_starting(waiting: &Waiting) -> String {
+pub(crate) fn render_starting(waiting: &Waiting) -> String {
     let mut scrape = Scrape::default();
     export_starting(waiting.identity, &mut scrape);
     Process::read().export(&mut scrape);
@@ -103,7 +103,7 @@ fn export_server(member: &Member, scrape: &mut Scrape) {
 }
 
 /// Exports the server metrics of a starting member, which may not know its ID yet.
-pub fn export_starting(identity: Option<Identity>, scrape: &mut Scrape) {
+pub(crate) fn export_starting(identity: Option<Identity>, scrape: &mut Scrape) {
     scrape.gauge("etcd_server_has_leader", "1 if this member knows a leader.", 0);
     scrape.gauge("etcd_server_is_leader", "1 if this member is the leader.", 0);
     let help = "Always 1; the label carries the value.";

@@ -1,9 +1,9 @@
 //! The HTTP endpoints for health, version, metrics and profiles.
 
-pub mod metrics;
-pub mod peer;
-pub mod ui;
-pub mod v2;
+pub(crate) mod metrics;
+pub(crate) mod peer;
+pub(crate) mod ui;
+pub(crate) mod v2;
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ const PROFILE_LIST: &str = "profile?seconds=30  CPU profile for go tool pprof\n\
                             cmdline             command line of the process\n";
 
 /// Serves a member's HTTP endpoints.
-pub struct HttpEndpoints {
+pub(crate) struct HttpEndpoints {
     pub member: Arc<Member>,
     /// The peer links, for metrics.
     pub peers: Arc<Peers>,
@@ -47,7 +47,7 @@ const LIVE: [Check; 1] = [Check::SerializableRead];
 
 impl HttpEndpoints {
     /// Handles a request.
-    pub async fn serve<B>(&self, request: &Request<B>) -> Response<Body> {
+    pub(crate) async fn serve<B>(&self, request: &Request<B>) -> Response<Body> {
         let (method, path) = (request.method(), request.uri().path());
         let query = request.uri().query().unwrap_or_default();
         let mut response = match path {
@@ -77,12 +77,12 @@ impl HttpEndpoints {
     }
 
     /// Restricts the response's CORS header to the allowed origins.
-    pub fn restrict_cors(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+    pub(crate) fn restrict_cors(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
         restrict_cors(&self.origins, origin, response);
     }
 
     /// Whether CORS allows `origin`.
-    pub fn allows_origin(&self, origin: &HeaderValue) -> bool {
+    pub(crate) fn allows_origin(&self, origin: &HeaderValue) -> bool {
         allows_origin(&self.origins, origin)
     }
 
@@ -208,7 +208,11 @@ impl HttpEndpoints {
 }
 
 /// Restricts the response's CORS header to `origins`. An empty list allows all.
-pub fn restrict_cors(origins: &[String], origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+pub(crate) fn restrict_cors(
+    origins: &[String],
+    origin: Option<&HeaderValue>,
+    response: &mut HeaderMap,
+) {
     if origins.is_empty() {
         return;
     }
@@ -224,12 +228,12 @@ fn allows_origin(origins: &[String], origin: &HeaderValue) -> bool {
 }
 
 /// Whether the metrics port also serves `path`.
-pub fn is_monitoring_path(path: &str) -> bool {
+pub(crate) fn is_monitoring_path(path: &str) -> bool {
     matches!(path, "/metrics" | "/health") || checks_of(path).is_some()
 }
 
 /// Returns the checks for a path, and whether the path names a single one.
-pub fn checks_of(path: &str) -> Option<(Vec<Check>, bool)> {
+pub(crate) fn checks_of(path: &str) -> Option<(Vec<Check>, bool)> {
     let select = |all: &[Check], rest: &str| match rest.strip_prefix('/') {
         None => rest.is_empty().then(|| (all.to_vec(), false)),
         Some(name) => {

@@ -27,7 +27,7 @@ struct Entry {
 }
 
 /// Responds to a request that is not part of the peer protocol.
-pub fn serve<B>(request: &Request<B>, member: &Member) -> Response<Body> {
+pub(crate) fn serve<B>(request: &Request<B>, member: &Member) -> Response<Body> {
     match request.uri().path() {
         "/members" | "/version" if request.method() != Method::GET => not_allowed(),
         "/members" => members(member),

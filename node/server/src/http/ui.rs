@@ -18,12 +18,17 @@ const POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; \
     script-src 'unsafe-inline'; style-src 'unsafe-inline'; require-trusted-types-for 'script'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-pub fn is_ui_path(path: &str) -> bool {
+pub(crate) fn is_ui_path(path: &str) -> bool {
     matches!(path, "/ui" | "/ui/" | "/ui/status")
 }
 
 /// Serves one of those paths. A starting member has no `metrics`.
-pub fn serve(method: &Method, path: &str, view: View, metrics: Option<&Metrics>) -> Response<Body> {
+pub(crate) fn serve(
+    method: &Method,
+    path: &str,
+    view: View,
+    metrics: Option<&Metrics>,
+) -> Response<Body> {
     let mut response = match path {
         _ if method != Method::GET && method != Method::HEAD => return super::not_allowed(),
         "/ui" => with_type(StatusCode::OK, HTML, PAGE),

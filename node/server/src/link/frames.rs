@@ -58,21 +58,21 @@ const MAX_IDLE_BUFFER: usize = 1 << 20;
 
 /// The framing of a protocol version.
 #[derive(Clone, Copy, Debug)]
-pub struct Framing(pub u64);
+pub(crate) struct Framing(pub u64);
 
 impl Framing {
     /// Whether the protocol has checksums and bulk frames.
-    pub fn has_fragments(self) -> bool {
+    pub(crate) fn has_fragments(self) -> bool {
         self.0 >= FRAGMENTS
     }
 
     /// Appends a framed envelope to `out`, and returns its size without the frame.
-    pub fn put(self, envelope: &Envelope, out: &mut Vec<u8>) -> usize {
+    pub(crate) fn put(self, envelope: &Envelope, out: &mut Vec<u8>) -> usize {
         self.put_frame(0, out, |out| raft::encode(envelope, out))
     }
 
     /// Appends a bulk frame to `out`.
-    pub fn put_bulk(self, frame: BulkFrame<'_>, out: &mut Vec<u8>) {
+    pub(crate) fn put_bulk(self, frame: BulkFrame<'_>, out: &mut Vec<u8>) {
         match frame {
             BulkFrame::Fragment(Fragment { start, is_last, bytes }) => {
                 // A request often follows.
@@ -91,12 +91,12 @@ impl Framing {
     }
 
     /// Encodes the response to a request for an acknowledgment.
-    pub fn ack(self, Ack { id, micros }: Ack) -> Vec<u8> {
+    pub(crate) fn ack(self, Ack { id, micros }: Ack) -> Vec<u8> {
         self.frame(IS_CONTROL | IS_BULK, &[&tagged(3, id)[..], &micros.to_be_bytes()].concat())
     }
 
     /// Encodes a keepalive frame.
-    pub fn keepalive(self, beat: &Beat) -> Vec<u8> {
+    pub(crate) fn keepalive(self, beat: &Beat) -> Vec<u8> {
         let numbers = std::iter::once(&beat.name).chain(&beat.heard);
         self.frame(
             IS_CONTROL,
@@ -105,7 +105,7 @@ impl Framing {
     }
 
     /// Encodes a probe frame.
-    pub fn probe(self, probe: Probe) -> Vec<u8> {
+    pub(crate) fn probe(self, probe: Probe) -> Vec<u8> {
         let content = match probe {
             Probe::Ping(time) => tagged(0, time),
             Probe::Pong(time) => tagged(1, time),
@@ -114,19 +114,19 @@ impl Framing {
     }
 
     /// Encodes a disk report frame.
-    pub fn disk_report(self, report: DiskReport) -> Vec<u8> {
+    pub(crate) fn disk_report(self, report: DiskReport) -> Vec<u8> {
         self.frame(IS_CONTROL | IS_PROBE, &[&[2][..], &report.encode()].concat())
     }
 
     /// Encodes an observation, if the peer accepts it.
-    pub fn observation(self, observation: &Observation) -> Option<Vec<u8>> {
+    pub(crate) fn observation(self, observation: &Observation) -> Option<Vec<u8>> {
         (self.has_fragments() && observation.encoded_len() <= MAX_OBSERVATION).then(|| {
             self.frame(IS_CONTROL | IS_BULK, &[&[4][..], &observation.encode_to_vec()].concat())
         })
     }
 
     /// Encodes the reason for closing a connection. Before protocol 3, it is unframed text.
-    pub fn close(self, reason: &str) -> Vec<u8> {
+    pub(crate) fn close(self, reason: &str) -> Vec<u8> {
         if self.0 >= TWO_WAY {
             self.frame(IS_CONTROL | IS_CLOSE, reason.as_bytes())
         } else {
@@ -211,7 +211,7 @@ fn tagged(tag: u8, number: u64) -> [u8; 1 + NUMBER] {
 
 /// A round-trip time measurement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Probe {
+pub(crate) enum Probe {
     /// A timestamp from the sender's clock.
     Ping(u64),
     /// The same timestamp, echoed.
@@ -220,7 +220,7 @@ pub enum Probe {
 
 /// A received frame.
 #[derive(Debug)]
-pub enum Frame<'a> {
+pub(crate) enum Frame<'a> {
     /// The bytes of an envelope.
     Envelope(&'a [u8]),
     Bulk(BulkFrame<'a>),
@@ -238,7 +238,7 @@ pub enum Frame<'a> {
 
 /// Splits a byte stream into frames.
 #[derive(Debug)]
-pub struct Frames {
+pub(crate) struct Frames {
     framing: Framing,
     buffer: BytesMut,
     /// The capacity of the buffer at the last read. It shrinks as frames are taken out.
@@ -247,7 +247,7 @@ pub struct Frames {
 
 /// An invalid frame, with its length if that is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FrameError {
+pub(crate) enum FrameError {
     Envelope(usize),
     Keepalive(usize),
     Probe(usize),
@@ -257,12 +257,15 @@ pub enum FrameError {
 
 impl Frames {
     /// Creates a decoder with the bytes received so far.
-    pub fn new(framing: Framing, received: &[u8]) -> Self {
+    pub(crate) fn new(framing: Framing, received: &[u8]) -> Self {
         Self { framing, buffer: received.into(), size: 0 }
     }
 
     /// Reads more bytes and returns their number, or 0 at the end of the stream.
-    pub async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+    pub(crate) async fn read(
+        &mut self,
+        stream: &mut (impl AsyncRead + Unpin),
+    ) -> io::Result<usize> {
         if self.buffer.is_empty() && self.size > MAX_IDLE_BUFFER {
             self.buffer = BytesMut::new();
         }
@@ -272,7 +275,7 @@ impl Frames {
     }
 
     /// Calls `take` for each complete frame.
-    pub fn each<E: From<FrameError>>(
+    pub(crate) fn each<E: From<FrameError>>(
         &mut self,
         mut take: impl FnMut(Frame<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
@@ -284,7 +287,7 @@ impl Frames {
     }
 
     /// Returns the buffered bytes of an incomplete frame.
-    pub fn rest(&self) -> &[u8] {
+    pub(crate) fn rest(&self) -> &[u8] {
         &self.buffer
     }
 }

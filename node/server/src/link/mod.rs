@@ -8,9 +8,9 @@
 //! `peer/connections.rs` selects the active connection.
 
 mod dialer;
-pub mod frames;
+pub(crate) mod frames;
 mod outbound;
-pub mod writer;
+pub(crate) mod writer;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,14 +27,14 @@ use quorate_core::types::NodeId;
 
 pub use self::dialer::Dialer;
 use self::outbound::Outbound;
-pub use self::outbound::Route;
+pub(crate) use self::outbound::Route;
 use crate::metrics::peers::PeerMetrics;
 
 /// The links by member.
 type Links = BTreeMap<NodeId, Arc<Link>>;
 
 /// The links to the current peers.
-pub struct Peers {
+pub(crate) struct Peers {
     own: NodeId,
     links: RwLock<Arc<Links>>,
     /// Opens connections to peers.
@@ -43,7 +43,7 @@ pub struct Peers {
 }
 
 /// The link to one peer.
-pub struct Link {
+pub(crate) struct Link {
     pub peer: NodeId,
     /// The peer's URLs, or empty if they are not known yet.
     urls: RwLock<Vec<String>>,
@@ -56,7 +56,7 @@ pub struct Link {
 
 impl Peers {
     /// Creates a link for each member ID and its URLs.
-    pub fn new(
+    pub(crate) fn new(
         own: NodeId,
         members: impl IntoIterator<Item = (NodeId, Vec<String>)>,
         dialer: Dialer,
@@ -69,7 +69,7 @@ impl Peers {
     }
 
     /// Adds a peer or updates its URLs, and returns its link.
-    pub fn add(&self, peer: NodeId, urls: Vec<String>) -> Arc<Link> {
+    pub(crate) fn add(&self, peer: NodeId, urls: Vec<String>) -> Arc<Link> {
         if let Some(link) = self.link(peer) {
             *link.urls.write().unwrap_or_else(PoisonError::into_inner) = urls;
             return link;
@@ -79,7 +79,7 @@ impl Peers {
         link
     }
 
-    pub fn remove(&self, peer: NodeId) {
+    pub(crate) fn remove(&self, peer: NodeId) {
         self.change(|links| links.remove(&peer));
     }
 
@@ -89,7 +89,7 @@ impl Peers {
     }
 
     /// Sends the messages of one round.
-    pub fn send(&self, mut envelopes: Vec<Envelope>) {
+    pub(crate) fn send(&self, mut envelopes: Vec<Envelope>) {
         if envelopes.is_empty() {
             return;
         }
@@ -101,22 +101,22 @@ impl Peers {
     }
 
     /// Returns the combined state of the bulk channels.
-    pub fn uplink(&self) -> Uplink {
+    pub(crate) fn uplink(&self) -> Uplink {
         Uplink::of(self.links().values().map(|link| link.lock().channel.uplink()))
     }
 
     /// Returns a peer's URLs, or `None` if it is unknown.
-    pub fn urls(&self, peer: NodeId) -> Option<Vec<String>> {
+    pub(crate) fn urls(&self, peer: NodeId) -> Option<Vec<String>> {
         self.link(peer).map(|link| link.urls())
     }
 
     /// Returns the link to a peer, or `None` if it is unknown.
-    pub fn link(&self, peer: NodeId) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self, peer: NodeId) -> Option<Arc<Link>> {
         self.links().get(&peer).cloned()
     }
 
     /// Returns a snapshot of all links.
-    pub fn links(&self) -> Arc<Links> {
+    pub(crate) fn links(&self) -> Arc<Links> {
         Arc::clone(&self.links.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -133,17 +133,17 @@ impl Link {
         }
     }
 
-    pub fn urls(&self) -> Vec<String> {
+    pub(crate) fn urls(&self) -> Vec<String> {
         self.urls.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Whether there is a connection.
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.lock().route().is_some()
     }
 
     /// Replaces the active connection.
-    pub fn set_route(&self, route: Option<Route>) {
+    pub(crate) fn set_route(&self, route: Option<Route>) {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
         if outbound.route().is_some() && route.is_none() {
             self.metrics.connections.lost.inc();
@@ -152,12 +152,12 @@ impl Link {
         outbound.send([], &self.metrics.sent, now);
     }
 
-    pub fn set_spare_route(&self, route: Option<Route>) {
+    pub(crate) fn set_spare_route(&self, route: Option<Route>) {
         self.lock().spare = route;
     }
 
     /// Sends a report if the peer can read it. A dropped one is replaced by the next.
-    pub fn send_disk_report(&self, report: DiskReport) {
+    pub(crate) fn send_disk_report(&self, report: DiskReport) {
         let now = self.created.elapsed();
         if let Some(route) =
             self.lock().control_route(now).filter(|it| it.framing.0 >= DISK_REPORTS)
@@ -167,7 +167,7 @@ impl Link {
     }
 
     /// Like [`Self::send_disk_report`].
-    pub fn send_observation(&self, observation: &Observation) {
+    pub(crate) fn send_observation(&self, observation: &Observation) {
         if let Some(route) = self.lock().control_route(self.created.elapsed())
             && let Some(frame) = route.framing.observation(observation)
         {
@@ -176,17 +176,17 @@ impl Link {
     }
 
     /// Records a probe's round trip.
-    pub fn on_round_trip(&self, time: Duration) {
+    pub(crate) fn on_round_trip(&self, time: Duration) {
         self.lock().channel.on_round_trip(time);
     }
 
     /// Sends these messages, and any queued ones that the window allows.
-    pub fn send(&self, envelopes: impl IntoIterator<Item = Envelope>) {
+    pub(crate) fn send(&self, envelopes: impl IntoIterator<Item = Envelope>) {
         self.lock().send(envelopes, &self.metrics.sent, self.created.elapsed());
     }
 
     /// Advances the channel's timers, and returns its status for consensus.
-    pub fn tick(&self, uplink: Uplink, observer: &mut Observer) -> ChannelStatus {
+    pub(crate) fn tick(&self, uplink: Uplink, observer: &mut Observer) -> ChannelStatus {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
         let status = outbound.channel.tick(uplink, now);
         outbound.send([], &self.metrics.sent, now);
@@ -199,7 +199,7 @@ impl Link {
     }
 
     /// Returns the encoded message that a fragment from `process` completes, if any.
-    pub fn on_fragment<'a>(
+    pub(crate) fn on_fragment<'a>(
         &self,
         process: u64,
         fragment: Fragment<'a>,
@@ -208,7 +208,7 @@ impl Link {
     }
 
     /// Responds over the route, because the request's connection may work in only one direction.
-    pub fn on_ack_request(&self, process: u64, id: u64) {
+    pub(crate) fn on_ack_request(&self, process: u64, id: u64) {
         let now = self.created.elapsed();
         if let Some(route) =
             self.lock().control_route(now).filter(|it| it.channel() == Some(process))
@@ -217,7 +217,7 @@ impl Link {
         }
     }
 
-    pub fn on_ack(&self, ack: Ack) {
+    pub(crate) fn on_ack(&self, ack: Ack) {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
         outbound.channel.on_ack(ack, now);
         outbound.send([], &self.metrics.sent, now);

@@ -19,7 +19,7 @@ const BUNDLE_BYTES: usize = 4 << 20;
 
 /// A connection and its negotiated protocol version.
 #[derive(Clone)]
-pub struct Route {
+pub(crate) struct Route {
     pub writer: Arc<Writer>,
     pub framing: Framing,
     /// Identifies the process at the other end.
@@ -27,7 +27,7 @@ pub struct Route {
 }
 
 /// The active connection, and the channel that outlives it.
-pub struct Outbound {
+pub(crate) struct Outbound {
     route: Option<Route>,
     pub spare: Option<Route>,
     pub channel: Channel,
@@ -45,7 +45,7 @@ struct Bundle {
 
 impl Route {
     /// Returns the peer's process, if bulk messages go through the channel.
-    pub fn channel(&self) -> Option<u64> {
+    pub(crate) fn channel(&self) -> Option<u64> {
         self.framing.has_fragments().then_some(self.process)
     }
 
@@ -63,16 +63,16 @@ impl Route {
 }
 
 impl Outbound {
-    pub fn new(election_timeout: Ticks) -> Self {
+    pub(crate) fn new(election_timeout: Ticks) -> Self {
         Self { route: None, spare: None, channel: Channel::new(election_timeout, SEGMENT_BYTES) }
     }
 
-    pub fn route(&self) -> Option<&Route> {
+    pub(crate) fn route(&self) -> Option<&Route> {
         self.route.as_ref()
     }
 
     /// Returns the connection for everything but bulk data.
-    pub fn control_route(&self, now: Duration) -> Option<&Route> {
+    pub(crate) fn control_route(&self, now: Duration) -> Option<&Route> {
         self.detour(now).or(self.route())
     }
 
@@ -81,7 +81,7 @@ impl Outbound {
         self.spare.as_ref().filter(|it| self.channel.is_blocked(now) && it.channel() == process)
     }
 
-    pub fn set_route(&mut self, route: Option<Route>, now: Duration) {
+    pub(crate) fn set_route(&mut self, route: Option<Route>, now: Duration) {
         match &route {
             Some(route) => self.channel.connect(route.channel(), now),
             None => self.channel.disconnect(),
@@ -89,7 +89,7 @@ impl Outbound {
         self.route = route;
     }
 
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         envelopes: impl IntoIterator<Item = Envelope>,
         metrics: &Sent,

@@ -37,7 +37,7 @@ const STRIDE: usize = 256 << 10;
 
 /// The sending side of a connection.
 #[derive(Debug)]
-pub struct Writer {
+pub(crate) struct Writer {
     /// The socket for direct writes, or `None` if the task writes everything.
     stream: Option<OwnedWriteHalf>,
     backlog: Mutex<Backlog>,
@@ -45,7 +45,7 @@ pub struct Writer {
 }
 
 /// Where the task writes.
-pub enum Sink {
+pub(crate) enum Sink {
     /// The writer's own socket.
     Socket,
     /// A stream that only the task writes to.
@@ -70,21 +70,21 @@ struct Piece {
 
 /// The message was dropped, because the backlog is full or the connection has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Dropped;
+pub(crate) struct Dropped;
 
 impl Writer {
     /// Creates a writer that sends small messages directly to `stream`.
-    pub fn direct(stream: OwnedWriteHalf) -> Self {
+    pub(crate) fn direct(stream: OwnedWriteHalf) -> Self {
         Self { stream: Some(stream), backlog: Mutex::default(), has_backlog: Notify::new() }
     }
 
     /// Creates a writer that leaves all writes to the task.
-    pub fn queued() -> Self {
+    pub(crate) fn queued() -> Self {
         Self { stream: None, backlog: Mutex::default(), has_backlog: Notify::new() }
     }
 
     /// Writes `bytes`, and queues whatever cannot be written immediately.
-    pub fn send(&self, bytes: Vec<u8>) -> Result<(), Dropped> {
+    pub(crate) fn send(&self, bytes: Vec<u8>) -> Result<(), Dropped> {
         let mut backlog = self.lock();
         let mut written = 0;
         if let Some(stream) = &self.stream
@@ -108,12 +108,12 @@ impl Writer {
     }
 
     /// Returns how many more bytes are worth queueing now. More would delay later messages.
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         MAX_DIRECT_WRITE.saturating_sub(self.lock().bytes)
     }
 
     /// Writes the backlog until the connection fails. Calls `refill` whenever it is empty.
-    pub async fn drain(&self, sink: &mut Sink, refill: impl Fn()) -> io::Result<Infallible> {
+    pub(crate) async fn drain(&self, sink: &mut Sink, refill: impl Fn()) -> io::Result<Infallible> {
         loop {
             self.has_backlog.notified().await;
             while let Some(piece) = self.next() {

@@ -27,7 +27,7 @@ use crate::diagnostics::slow::{Report, RequestPhase, Stopwatch, Summary};
 use crate::metrics::RequestKind;
 
 /// Executes calls on a member, by performing the steps that each call's [`Route`] requests.
-pub struct Calls<'a> {
+pub(crate) struct Calls<'a> {
     member: &'a Member,
 }
 
@@ -37,7 +37,7 @@ impl<'a> Calls<'a> {
     }
 
     /// Executes a call and returns its fully loaded response.
-    pub async fn call(&self, call: Call) -> Result<Response, Failure> {
+    pub(crate) async fn call(&self, call: Call) -> Result<Response, Failure> {
         let mut delivery = Delivery::new(None);
         let response = self.execute(call, None, Values::deferred(), &mut delivery).await?;
         delivery.report.inspect(|report| self.record_call(report));
@@ -50,7 +50,7 @@ impl<'a> Calls<'a> {
     }
 
     /// Like [`Calls::call`], but a large response leaves its values to be loaded while it is sent.
-    pub fn call_streaming(
+    pub(crate) fn call_streaming(
         &self,
         call: Call,
         delivery: &mut Delivery,
@@ -59,7 +59,7 @@ impl<'a> Calls<'a> {
     }
 
     /// Executes an authentication request.
-    pub async fn authenticate(
+    pub(crate) async fn authenticate(
         &self,
         call: Call,
         password: PasswordCheck,
@@ -104,7 +104,7 @@ impl<'a> Calls<'a> {
     }
 
     /// Logs a client's call if it was slow, and times it if it is a range.
-    pub fn record_call(&self, report: &Report) {
+    pub(crate) fn record_call(&self, report: &Report) {
         if let Some((stopwatch, is_ok)) = report.of_range() {
             self.record_range(stopwatch, is_ok);
         }
@@ -138,7 +138,7 @@ impl<'a> Calls<'a> {
     }
 
     /// Admits a streamed range, which [`Calls::advance`] then executes.
-    pub async fn begin(&self, call: Call) -> Result<Route, Failure> {
+    pub(crate) async fn begin(&self, call: Call) -> Result<Route, Failure> {
         self.admit(&call).await?;
         self.route(call, Values::deferred().streaming_pages())
     }
@@ -153,7 +153,7 @@ impl<'a> Calls<'a> {
     }
 
     /// Runs a call until it has a page to send or is done.
-    pub async fn advance(
+    pub(crate) async fn advance(
         &self,
         route: &mut Route,
         password: Option<&PasswordCheck>,
@@ -203,14 +203,14 @@ impl<'a> Calls<'a> {
     }
 
     /// Returns the response of a completed call.
-    pub fn finish(&self, route: &mut Route) -> Response {
+    pub(crate) fn finish(&self, route: &mut Route) -> Response {
         let response = route.finish().complete(&self.member.header());
         requests::note_response(&response);
         response
     }
 
     /// Waits until a call is admitted or rejected.
-    pub async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
+    pub(crate) async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
         if let Some(log_space) = requests::note_call(call) {
             log_space.await;
         }

@@ -7,10 +7,10 @@ use crate::diagnostics::slow::Report;
 use crate::responses::{Client, Reservation};
 
 /// The bytes of values that a range holds or loads before its response begins.
-pub const EAGER_BYTES: u32 = 128 << 10;
+pub(crate) const EAGER_BYTES: u32 = 128 << 10;
 
 /// The memory and the unfinished parts of one response.
-pub struct Delivery {
+pub(crate) struct Delivery {
     pub reservation: Reservation,
     /// The key-values that the response to a write omits.
     pub omitted: Option<Box<OmittedPairs>>,
@@ -20,13 +20,13 @@ pub struct Delivery {
 
 impl Delivery {
     /// Creates a delivery to `client`, or to the member itself.
-    pub fn new(client: Option<Client>) -> Self {
+    pub(crate) fn new(client: Option<Client>) -> Self {
         Self { reservation: Reservation::new(client), omitted: None, report: None }
     }
 }
 
 /// Whether the result of a read is sent piece by piece.
-pub fn is_streamed(response: &Response) -> bool {
+pub(crate) fn is_streamed(response: &Response) -> bool {
     let is_large = |bytes| bytes > EAGER_BYTES as usize;
     if let Response::Range(found) = response {
         !found.is_loaded() || is_large(found.encoded_len(None))

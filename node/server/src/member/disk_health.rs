@@ -13,14 +13,15 @@ use super::Member;
 use crate::link::Peers;
 
 /// What health checks and the status report.
-pub const HUNG: &str = "the disk makes no progress, while a quorum commits without this member";
+pub(crate) const HUNG: &str =
+    "the disk makes no progress, while a quorum commits without this member";
 
 /// The latest report of each peer since the last tick. `None` stands for an older release.
 #[derive(Default)]
-pub struct PeerReports(Mutex<BTreeMap<NodeId, Option<DiskReport>>>);
+pub(crate) struct PeerReports(Mutex<BTreeMap<NodeId, Option<DiskReport>>>);
 
 impl PeerReports {
-    pub fn insert(&self, peer: NodeId, report: Option<DiskReport>) {
+    pub(crate) fn insert(&self, peer: NodeId, report: Option<DiskReport>) {
         self.lock().insert(peer, report);
     }
 
@@ -31,13 +32,13 @@ impl PeerReports {
 
 /// The disk state tracked by the consensus thread.
 #[derive(Default)]
-pub struct DiskHealth {
+pub(crate) struct DiskHealth {
     is_below_reserve: bool,
     pub hang: Option<Hang>,
 }
 
 impl DiskHealth {
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         member: &Member,
         consensus: &mut Consensus,

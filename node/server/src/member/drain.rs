@@ -10,20 +10,20 @@ use super::queues::waiters::Waiters;
 
 /// Drives the core's [`RequestDrain`].
 #[derive(Default)]
-pub struct Drain {
+pub(crate) struct Drain {
     /// Set during shutdown, so that new calls go to other members.
     rejects_calls: AtomicBool,
 }
 
 impl Drain {
     /// Whether new calls are rejected because the member is shutting down.
-    pub fn rejects_calls(&self) -> bool {
+    pub(crate) fn rejects_calls(&self) -> bool {
         self.rejects_calls.load(Ordering::Relaxed)
     }
 
     /// Serves the requests that clients sent before they received GOAWAY, then rejects new ones and
     /// waits for the last responses.
-    pub async fn finish_calls(&self, waiters: &Waiters) {
+    pub(crate) async fn finish_calls(&self, waiters: &Waiters) {
         Self::wait_for_calls(|| 0).await;
         self.rejects_calls.store(true, Ordering::Relaxed);
         Self::wait_for_calls(|| waiters.count()).await;

@@ -11,7 +11,7 @@ use tracing::info;
 
 /// The part of a member's Raft state whose changes are logged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct RaftState {
+pub(crate) struct RaftState {
     role: RoleKind,
     term: u64,
     leader: Option<NodeId>,
@@ -19,14 +19,14 @@ pub struct RaftState {
 
 impl RaftState {
     /// Logs the state in which a member starts.
-    pub fn start(id: NodeId, view: &View) -> Self {
+    pub(crate) fn start(id: NodeId, view: &View) -> Self {
         let state = Self::of(view);
         state.log_role(id);
         state
     }
 
     /// Logs the changes since the last call.
-    pub fn update(&mut self, id: NodeId, view: &View) {
+    pub(crate) fn update(&mut self, id: NodeId, view: &View) {
         let before = std::mem::replace(self, Self::of(view));
         let term = self.term;
         if (before.role, before.term) != (self.role, term) {
@@ -58,7 +58,7 @@ impl RaftState {
 }
 
 /// Logs the differences between two member lists.
-pub fn members_changed(identity: Identity, before: &[Member], after: &[Member]) {
+pub(crate) fn members_changed(identity: Identity, before: &[Member], after: &[Member]) {
     let Identity { cluster, member: local } = identity;
     macro_rules! log {
         ($($rest:tt)+) => { info!("cluster-id" = %cluster, "local-member-id" = %local, $($rest)+) };
@@ -95,14 +95,14 @@ pub fn members_changed(identity: Identity, before: &[Member], after: &[Member]) 
 }
 
 /// Logs that no history below `revision` is left. Removal `began` then, unless it was resumed.
-pub fn compaction_finished(revision: i64, began: Option<Instant>) {
+pub(crate) fn compaction_finished(revision: i64, began: Option<Instant>) {
     let took = began.map(|began| tracing::field::debug(began.elapsed()));
     info!("compact-revision" = revision, took, "finished scheduled compaction");
 }
 
 /// Reports a backend checkpoint as etcd's snapshot, every `--snapshot-count` entries. Like that
 /// snapshot, it allows the Raft log to be truncated.
-pub struct Checkpoints {
+pub(crate) struct Checkpoints {
     /// The value of `--snapshot-count`.
     pub interval: u64,
     /// The applied index of the last reported checkpoint.
@@ -111,7 +111,7 @@ pub struct Checkpoints {
 
 impl Checkpoints {
     /// Runs `persist`, which makes the entries up to `applied` durable in the backend.
-    pub fn save(&mut self, id: NodeId, applied: Index, persist: impl FnOnce()) {
+    pub(crate) fn save(&mut self, id: NodeId, applied: Index, persist: impl FnOnce()) {
         if applied.0.saturating_sub(self.reported.0) <= self.interval {
             return persist();
         }

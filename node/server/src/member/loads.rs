@@ -20,7 +20,7 @@ use crate::supervisor::PanicGuard;
 type Queue = LoadQueue<(Values, oneshot::Sender<Values>)>;
 
 /// The loads of one member's clients.
-pub struct ValueLoader {
+pub(crate) struct ValueLoader {
     queue: Arc<Mutex<Queue>>,
     bypass: CacheBypass,
     /// The values of responses that were in memory, and those that were loaded.
@@ -44,7 +44,7 @@ impl Default for ValueLoader {
 
 impl ValueLoader {
     /// Loads the values that the last step requested.
-    pub async fn load(&self, values: &mut Values) -> Result<(), Unavailable> {
+    pub(crate) async fn load(&self, values: &mut Values) -> Result<(), Unavailable> {
         let (reply, mut loaded) = oneshot::channel();
         let mut queued = Some(self.queue.lock().push((mem::take(values), reply)));
         let result = loop {
@@ -63,7 +63,7 @@ impl ValueLoader {
     }
 
     /// Loads a value that a slow client had to release, after all other loads.
-    pub async fn load_again(&self, values: &mut Values) -> Result<(), Unavailable> {
+    pub(crate) async fn load_again(&self, values: &mut Values) -> Result<(), Unavailable> {
         self.misses.fetch_add(values.requested().count() as u64, Ordering::Relaxed);
         let (reply, loaded) = oneshot::channel();
         if self.queue.lock().push_repeated((mem::take(values), reply)) {
@@ -79,7 +79,7 @@ impl ValueLoader {
     }
 
     /// Counts the values that a response has found in memory.
-    pub fn count_hits(&self, values: &mut Values) {
+    pub(crate) fn count_hits(&self, values: &mut Values) {
         let hits = values.take_hits();
         if hits > 0 {
             self.hits.fetch_add(hits.into(), Ordering::Relaxed);
@@ -87,7 +87,11 @@ impl ValueLoader {
     }
 
     /// Offers loaded values to the cache, if `try_lock` finds the store free.
-    pub fn offer<'a>(&self, values: &Values, try_lock: impl FnOnce() -> Option<StoreMut<'a>>) {
+    pub(crate) fn offer<'a>(
+        &self,
+        values: &Values,
+        try_lock: impl FnOnce() -> Option<StoreMut<'a>>,
+    ) {
         self.bypass.offer(values, || try_lock().map(|mut store| store.cache(values)));
     }
 }

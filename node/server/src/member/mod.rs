@@ -6,17 +6,17 @@
 //! it inline to save a wakeup. [`Sleeper`] and [`DueRound`] stand for that obligation.
 
 mod calls;
-pub mod delivery;
+pub(crate) mod delivery;
 mod disk_health;
 mod drain;
-pub mod etcd_log;
+pub(crate) mod etcd_log;
 mod loads;
 mod names;
-pub mod queues;
+pub(crate) mod queues;
 mod releases;
 mod store_mut;
 mod streams;
-pub mod threads;
+pub(crate) mod threads;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -62,8 +62,8 @@ use crate::metrics::v2::Counts;
 use crate::responses::Responses;
 use crate::supervisor;
 
-pub use self::store_mut::StoreMut;
-pub use self::streams::Renewal;
+pub(crate) use self::store_mut::StoreMut;
+pub(crate) use self::streams::Renewal;
 
 /// The maximum number of client requests queued for consensus.
 const INBOX_LIMIT: usize = 65_536;
@@ -75,7 +75,7 @@ const MAX_LOCK_WAIT: Duration = Duration::from_millis(1);
 const KEYS_PER_STEP: usize = 1000;
 
 /// One member, shared by all its threads and services.
-pub struct Member {
+pub(crate) struct Member {
     /// The member and cluster IDs.
     pub identity: Identity,
     /// The identity of the data directory, which peers verify.
@@ -144,7 +144,7 @@ pub struct Member {
 }
 
 /// The components that startup prepares for [`Member::new`].
-pub struct MemberParts {
+pub(crate) struct MemberParts {
     pub directory: Arc<DirectoryIdentity>,
     pub waiters: Waiters,
     pub status: MemberStatus,
@@ -159,7 +159,7 @@ pub struct MemberParts {
 
 impl Member {
     /// Creates a member without starting its threads.
-    pub fn new(config: &Config, flags: &config::Config, parts: MemberParts) -> Self {
+    pub(crate) fn new(config: &Config, flags: &config::Config, parts: MemberParts) -> Self {
         let MemberParts { directory, waiters, status, members, auth, space, store, lacks_store } =
             parts;
         auth.update_enabled(&store);
@@ -214,60 +214,60 @@ impl Member {
     }
 
     /// Locks the store for a short read.
-    pub fn store(&self) -> RwLockReadGuard<'_, Store> {
+    pub(crate) fn store(&self) -> RwLockReadGuard<'_, Store> {
         let store = self.store.read();
         supervisor::check();
         store
     }
 
     /// Locks the store for a short read, unless a long write is in progress.
-    pub fn try_store(&self) -> Option<RwLockReadGuard<'_, Store>> {
+    pub(crate) fn try_store(&self) -> Option<RwLockReadGuard<'_, Store>> {
         self.store.try_read_for(MAX_LOCK_WAIT)
     }
 
     /// Returns why a disk keeps this member from following the leader, if one does.
-    pub fn disk_problem(&self) -> Option<&'static str> {
+    pub(crate) fn disk_problem(&self) -> Option<&'static str> {
         self.is_disk_hung.borrow().then_some(HUNG).or(self.space.is_paused().then_some(PAUSED))
     }
 
     /// Waits asynchronously for a long write to the store to finish. The single thread that serves
     /// all peers must not block on the lock.
-    pub async fn wait_for_store(&self) {
+    pub(crate) async fn wait_for_store(&self) {
         while self.try_store().is_none() {
             tokio::time::sleep(TICK).await;
         }
     }
 
     /// Locks the store for writing.
-    pub fn store_mut(&self) -> StoreMut<'_> {
+    pub(crate) fn store_mut(&self) -> StoreMut<'_> {
         StoreMut::new(self.store.write())
     }
 
     /// Locks the store for writing, unless it is in use.
-    pub fn try_store_mut(&self) -> Option<StoreMut<'_>> {
+    pub(crate) fn try_store_mut(&self) -> Option<StoreMut<'_>> {
         self.store.try_write().map(StoreMut::new)
     }
 
     /// Drives consensus until the member stops.
-    pub fn run_consensus(&self, driver: Driver) {
+    pub(crate) fn run_consensus(&self, driver: Driver) {
         consensus::run(self, self.driver.get_or_init(|| Mutex::new(driver)));
     }
 
     /// Queues an input for consensus, and runs a round on this thread if one is due.
-    pub fn push_input(&self, input: Input) {
+    pub(crate) fn push_input(&self, input: Input) {
         let urgency = Urgency::of(&input);
         self.run_inline(self.inbox.push_and_claim([(input, urgency)]), RunContext::Thread);
     }
 
     /// Notifies consensus that a peer appears to be down.
-    pub fn report_down(&self, peer: NodeId) {
+    pub(crate) fn report_down(&self, peer: NodeId) {
         if let Some(driver) = self.driver.get() {
             consensus::report_down(driver, peer);
         }
     }
 
     /// Runs a consensus round in place of its sleeping thread, if `thread` is set.
-    pub fn run_inline(&self, thread: Option<Sleeper<'_, Input>>, by: RunContext) {
+    pub(crate) fn run_inline(&self, thread: Option<Sleeper<'_, Input>>, by: RunContext) {
         match (thread, self.driver.get()) {
             (Some(thread), Some(driver)) => consensus::run_inline(self, driver, thread, by),
             (Some(thread), None) => thread.wake(),
@@ -277,7 +277,7 @@ impl Member {
 
     /// Queues a peer's messages for consensus. Returns how many were dropped because the queue is
     /// full.
-    pub fn receive(&self, from: NodeId, envelopes: &mut Vec<Envelope>) -> usize {
+    pub(crate) fn receive(&self, from: NodeId, envelopes: &mut Vec<Envelope>) -> usize {
         let total = envelopes.len();
         let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
         let mut should_warn = false;
@@ -306,14 +306,14 @@ impl Member {
     }
 
     /// Frees the queue capacity of peer messages that consensus has processed.
-    pub fn release_received(&self, load: Load) {
+    pub(crate) fn release_received(&self, load: Load) {
         if load != Load::default() {
             self.received.lock().unwrap_or_else(PoisonError::into_inner).taken(load);
         }
     }
 
     /// Updates the held compaction responses, and sends those that are now due.
-    pub fn update_held<T>(&self, change: impl FnOnce(&mut Held) -> T) -> T {
+    pub(crate) fn update_held<T>(&self, change: impl FnOnce(&mut Held) -> T) -> T {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         let result = change(&mut held);
         let due = held.release();
@@ -323,18 +323,18 @@ impl Member {
     }
 
     /// Returns the current response header, without a revision.
-    pub fn header(&self) -> Header {
+    pub(crate) fn header(&self) -> Header {
         let Identity { cluster, member } = self.identity;
         Header { cluster, member, term: self.status.term() }
     }
 
     /// Returns the driver that executes calls on this member.
-    pub fn calls(&self) -> Calls<'_> {
+    pub(crate) fn calls(&self) -> Calls<'_> {
         Calls::new(self)
     }
 
     /// Loads the values that a client's read has requested, and offers them to the cache.
-    pub async fn load_and_cache(&self, values: &mut Values) -> Result<(), Unavailable> {
+    pub(crate) async fn load_and_cache(&self, values: &mut Values) -> Result<(), Unavailable> {
         self.loads.misses.fetch_add(values.requested().count() as u64, Ordering::Relaxed);
         self.loads.load(values).await?;
         self.loads.offer(values, || self.try_store_mut());
@@ -342,12 +342,12 @@ impl Member {
     }
 
     /// Whether this member is a learner.
-    pub fn is_learner(&self) -> bool {
+    pub(crate) fn is_learner(&self) -> bool {
         self.is_learner.load(Ordering::Relaxed)
     }
 
     /// Handles a membership change in `store`.
-    pub fn on_members_changed(&self, store: &Store) {
+    pub(crate) fn on_members_changed(&self, store: &Store) {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
         self.names.update(store.members());
         self.members_changed.notify_one();
@@ -359,7 +359,7 @@ impl Member {
 
     /// Waits until this member is removed from its cluster, plus a grace period for pending
     /// requests.
-    pub async fn removed(&self) {
+    pub(crate) async fn removed(&self) {
         self.removed.notified().await;
         rejection::log_removal();
         tokio::time::sleep(REMOVAL_GRACE).await;
@@ -367,7 +367,7 @@ impl Member {
 
     /// Waits until all compacted history is gone from the disk, as a physical compaction does, unless
     /// readers block its removal.
-    pub async fn wait_for_compaction(&self) -> Result<(), Unavailable> {
+    pub(crate) async fn wait_for_compaction(&self) -> Result<(), Unavailable> {
         let compacted = self.store().compact_revision();
         if compacted > 0 {
             let mut pending = self.waiters.begin(0)?;

@@ -9,22 +9,22 @@ use quorate_core::types::NodeId;
 
 /// The names of current members, and of those removed since startup.
 #[derive(Default)]
-pub struct MemberNames(Mutex<BTreeMap<NodeId, String>>);
+pub(crate) struct MemberNames(Mutex<BTreeMap<NodeId, String>>);
 
 impl MemberNames {
-    pub fn new(members: &[Member]) -> Self {
+    pub(crate) fn new(members: &[Member]) -> Self {
         let names = Self::default();
         names.update(members);
         names
     }
 
-    pub fn update(&self, members: &[Member]) {
+    pub(crate) fn update(&self, members: &[Member]) {
         let named = members.iter().filter(|member| !member.name.is_empty());
         self.0.lock().extend(named.map(|member| (NodeId(member.id), member.name.clone())));
     }
 
     /// Returns `None` for an unknown member, or an added one that has never started.
-    pub fn get(&self, member: NodeId) -> Option<String> {
+    pub(crate) fn get(&self, member: NodeId) -> Option<String> {
         self.0.lock().get(&member).cloned()
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 
 /// The releases and feature levels that members have reported.
 #[derive(Debug)]
-pub struct KnownReleases {
+pub(crate) struct KnownReleases {
     reported: Mutex<Releases>,
     levels: Mutex<ReportedLevels>,
     /// Members that are known to run the first release.
@@ -34,7 +34,7 @@ pub struct KnownReleases {
 
 impl KnownReleases {
     /// Starts with only this member's own release.
-    pub fn new(own: NodeId) -> Self {
+    pub(crate) fn new(own: NodeId) -> Self {
         let mut reported = Releases::default();
         reported.note(own, Some(version::RELEASE));
         let mut levels = ReportedLevels::default();
@@ -45,39 +45,39 @@ impl KnownReleases {
     }
 
     /// Records a peer's release, if it reported one, and its feature level.
-    pub fn record(&self, member: NodeId, release: Option<Release>, level: FeatureLevel) {
+    pub(crate) fn record(&self, member: NodeId, release: Option<Release>, level: FeatureLevel) {
         self.reported().note(member, release);
         self.levels().note(member, level);
     }
 
     /// Returns the feature levels that members have reported since this one started.
-    pub fn levels(&self) -> MutexGuard<'_, ReportedLevels> {
+    pub(crate) fn levels(&self) -> MutexGuard<'_, ReportedLevels> {
         self.levels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a peer's protocol version, which implies the commands that it supports.
-    pub fn record_protocol(&self, member: NodeId, protocol: u64) {
+    pub(crate) fn record_protocol(&self, member: NodeId, protocol: u64) {
         let is_old = !link::supports_auth(protocol);
         self.change_old(|old| _ = if is_old { old.insert(member) } else { old.remove(&member) });
     }
 
     /// Stops counting removed members as old ones.
-    pub fn forget_removed(&self, store: &Store) {
+    pub(crate) fn forget_removed(&self, store: &Store) {
         self.change_old(|old| old.retain(|member| !store.has_removed(*member)));
     }
 
     /// Whether a member is known to run the first release.
-    pub fn has_old_members(&self) -> bool {
+    pub(crate) fn has_old_members(&self) -> bool {
         self.has_old.load(Ordering::Relaxed)
     }
 
     /// Checks that all members can read log entries about the cluster version.
-    pub fn can_read_versions(&self, store: &Store) -> Result<(), Unavailable> {
+    pub(crate) fn can_read_versions(&self, store: &Store) -> Result<(), Unavailable> {
         store.may_require_versions(&self.reported())
     }
 
     /// Handles a change of the cluster version.
-    pub fn on_version_change(&self, store: &Store) {
+    pub(crate) fn on_version_change(&self, store: &Store) {
         let version = store.version();
         tracing::info!("the cluster version is {version}");
         if version.admit(version::RELEASE).is_err() {
@@ -86,7 +86,7 @@ impl KnownReleases {
     }
 
     /// Waits until the cluster version no longer admits this release.
-    pub async fn unsupported(&self) {
+    pub(crate) async fn unsupported(&self) {
         self.unsupported.notified().await;
     }
 

@@ -8,7 +8,7 @@ use quorate_core::store::Store;
 use crate::supervisor::{self, PanicGuard};
 
 /// Exclusive access to the store. A panic stops the member before a reader sees a partial change.
-pub struct StoreMut<'a> {
+pub(crate) struct StoreMut<'a> {
     /// Declared first, so that it is dropped before the lock is released.
     _guard: PanicGuard,
     store: RwLockWriteGuard<'a, Store>,
@@ -21,7 +21,7 @@ impl<'a> StoreMut<'a> {
     }
 
     /// Hands the lock to waiting readers. Merely unlocking would let the next step overtake them.
-    pub fn yield_to_readers(self) {
+    pub(crate) fn yield_to_readers(self) {
         RwLockWriteGuard::unlock_fair(self.store);
     }
 }

@@ -14,12 +14,12 @@ use super::queues::waiters::PendingRequest;
 use super::threads::consensus::DueRound;
 
 /// A lease renewal that is waiting for the leader.
-pub struct Renewal<'a>(PendingRequest<'a>);
+pub(crate) struct Renewal<'a>(PendingRequest<'a>);
 
 impl Renewal<'_> {
     /// Waits for the lease's remaining TTL, or `None` if it does not exist. The result arrives
     /// once, and this is cancel-safe.
-    pub async fn wait(&mut self) -> Result<Option<LeaseLife>, Failure> {
+    pub(crate) async fn wait(&mut self) -> Result<Option<LeaseLife>, Failure> {
         match self.0.wait().await {
             RequestOutcome::Lease(life) => Ok(life),
             RequestOutcome::Failed(unavailable) => Err(unavailable.into()),
@@ -35,7 +35,11 @@ impl Renewal<'_> {
 
 impl Member {
     /// Checks that a keepalive stream's client may renew `lease`.
-    pub async fn permit_renewal(&self, client: &Subject, lease: LeaseId) -> Result<(), Failure> {
+    pub(crate) async fn permit_renewal(
+        &self,
+        client: &Subject,
+        lease: LeaseId,
+    ) -> Result<(), Failure> {
         let target = Target::Lease(lease);
         let permit = || self.store().permit(client, Method::LeaseKeepAlive, target);
         if permit().is_err() {
@@ -47,7 +51,7 @@ impl Member {
 
     /// Catches up with the leader if a watch would be denied, because this member may not have
     /// applied the permission yet.
-    pub async fn prepare_watch(&self, client: &Subject, request: &WatchCreateRequest) {
+    pub(crate) async fn prepare_watch(&self, client: &Subject, request: &WatchCreateRequest) {
         let keys = CreateRequest::read(request).map(|request| request.keys);
         let denied = |keys: Keys| self.store().auth().permit_watch(client, keys.range()).is_err();
         if self.auth.is_enabled() && keys.is_ok_and(denied) {
@@ -64,7 +68,7 @@ impl Member {
     }
 
     /// Sends a lease renewal to the leader. A caller may have many in flight.
-    pub fn renew(&self, lease: LeaseId) -> Result<(Renewal<'_>, DueRound<'_>), Failure> {
+    pub(crate) fn renew(&self, lease: LeaseId) -> Result<(Renewal<'_>, DueRound<'_>), Failure> {
         let pending = self.waiters.begin(0)?;
         let round = self.send(&pending, ConsensusRequest::KeepAlive(lease))?;
         Ok((Renewal(pending), round))

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use http::{HeaderMap, HeaderName};
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
 use quorate_common::grpc::deadline::TIMEOUT;
-pub use quorate_common::grpc::deadline::timeout;
+pub(crate) use quorate_common::grpc::deadline::timeout;
 use quorate_common::grpc::methods::{METHODS, Method};
 use quorate_common::metric_group;
 use quorate_common::net::remote::VersionIndex;
@@ -113,7 +113,7 @@ struct Counts {
 
 /// All gRPC calls.
 #[derive(Debug)]
-pub struct Calls {
+pub(crate) struct Calls {
     vectors: Vectors,
     /// In the order of `METHODS`.
     methods: Vec<Counts>,
@@ -130,14 +130,14 @@ struct Version {
 
 /// A kind of bidirectional stream.
 #[derive(Clone, Copy, Debug)]
-pub enum StreamKind {
+pub(crate) enum StreamKind {
     KeepAlive,
     Watch,
 }
 
 /// A call in progress. Dropping it counts it as canceled or timed out.
 #[derive(Debug)]
-pub struct Call {
+pub(crate) struct Call {
     metrics: Arc<Metrics>,
     method: usize,
     begin: Option<Instant>,
@@ -147,14 +147,14 @@ pub struct Call {
 }
 
 /// Returns the name of a code, as the `grpc_code` label has it.
-pub fn code_name(code: Code) -> &'static str {
+pub(crate) fn code_name(code: Code) -> &'static str {
     CODES[code as usize]
 }
 
 impl Call {
     /// Counts a new call, or returns `None` for an unknown method. A connection's first call
     /// determines its client `version`.
-    pub fn begin(
+    pub(crate) fn begin(
         metrics: &Arc<Metrics>,
         path: &str,
         headers: &HeaderMap,
@@ -180,32 +180,32 @@ impl Call {
     }
 
     /// Whether this is a streaming call.
-    pub fn is_stream(&self) -> bool {
+    pub(crate) fn is_stream(&self) -> bool {
         METHODS[self.method].kind != UNARY
     }
 
     /// Returns the time since it began, if calls are timed.
-    pub fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.begin.map(|begin| begin.elapsed()).unwrap_or_default()
     }
 
     /// Corrects the time since it began.
-    pub fn set_elapsed(&mut self, elapsed: Duration) {
+    pub(crate) fn set_elapsed(&mut self, elapsed: Duration) {
         self.begin = self.begin.and_then(|_| Instant::now().checked_sub(elapsed));
     }
 
     /// Returns the counter of the messages that a stream receives from the client.
-    pub fn received(&self) -> IntCounter {
+    pub(crate) fn received(&self) -> IntCounter {
         self.metrics.calls.methods[self.method].received.clone()
     }
 
     /// Counts messages sent to the client.
-    pub fn sent(&self, messages: u64) {
+    pub(crate) fn sent(&self, messages: u64) {
         self.metrics.calls.methods[self.method].sent.inc_by(messages);
     }
 
     /// Finishes the call with the numeric status `code`.
-    pub fn end(mut self, code: usize) {
+    pub(crate) fn end(mut self, code: usize) {
         self.count_end(code);
     }
 
@@ -274,7 +274,7 @@ impl Counts {
 
 impl Calls {
     /// Creates zeroed counters. `is_timed` enables latency histograms.
-    pub fn new(registry: &Registry, is_timed: bool) -> Self {
+    pub(crate) fn new(registry: &Registry, is_timed: bool) -> Self {
         let vectors = Vectors::new(registry, &[]);
         let methods = METHODS.iter().map(|it| Counts::new(&vectors, it, is_timed)).collect();
         Self { vectors, methods, versions: Default::default() }
@@ -307,7 +307,7 @@ impl Calls {
 
     /// Counts a stream error if it means that the client sent an invalid message, rather than
     /// disconnected.
-    pub fn count_bad_stream(&self, kind: StreamKind, status: &Status) {
+    pub(crate) fn count_bad_stream(&self, kind: StreamKind, status: &Status) {
         if matches!(status.code(), Code::Internal | Code::OutOfRange) {
             let api = match kind {
                 StreamKind::KeepAlive => "lease-keepalive",

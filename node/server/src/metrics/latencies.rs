@@ -29,14 +29,14 @@ type ByOutcome = [OnceLock<Histogram>; 2];
 
 /// The latencies of one member.
 #[derive(Debug)]
-pub struct Latencies {
+pub(crate) struct Latencies {
     vectors: Vectors,
     applies: [ByOutcome; Operation::ALL.len()],
     ranges: ByOutcome,
 }
 
 impl Latencies {
-    pub fn new(registry: &Registry) -> Self {
+    pub(crate) fn new(registry: &Registry) -> Self {
         Self {
             vectors: Vectors::new(registry, &[]),
             applies: std::array::from_fn(|_| ByOutcome::default()),
@@ -44,7 +44,7 @@ impl Latencies {
         }
     }
 
-    pub fn observe_apply(&self, operation: Operation, is_ok: bool, time: Duration) {
+    pub(crate) fn observe_apply(&self, operation: Operation, is_ok: bool, time: Duration) {
         let histogram = self.applies[operation as usize][usize::from(is_ok)].get_or_init(|| {
             let labels = [format!("{operation:?}"), is_ok.to_string(), "v3".to_owned()];
             self.vectors.applies.with_label_values(&labels)
@@ -52,7 +52,7 @@ impl Latencies {
         histogram.observe(time.as_secs_f64());
     }
 
-    pub fn observe_range(&self, is_ok: bool, time: Duration) {
+    pub(crate) fn observe_range(&self, is_ok: bool, time: Duration) {
         let histogram = self.ranges[usize::from(is_ok)]
             .get_or_init(|| self.vectors.ranges.with_label_values(&[is_ok.to_string()]));
         histogram.observe(time.as_secs_f64());

@@ -14,13 +14,13 @@
 //! `docs/limitations.md` lists them.
 
 mod buckets;
-pub mod calls;
+pub(crate) mod calls;
 mod disk;
 mod latencies;
-pub mod peers;
-pub mod server;
+pub(crate) mod peers;
+pub(crate) mod server;
 mod store;
-pub mod v2;
+pub(crate) mod v2;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -33,7 +33,7 @@ use self::calls::Calls;
 use self::disk::Disk;
 use self::latencies::Latencies;
 use self::server::Server;
-pub use self::server::{HealthCheck, RequestKind};
+pub(crate) use self::server::{HealthCheck, RequestKind};
 use self::store::{KeySpace, Leases, RaisedAlarms};
 
 metric_group! {
@@ -48,7 +48,7 @@ metric_group! {
 
 /// All recorded metrics of one member.
 #[derive(Debug)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     pub registry: Registry,
     /// gRPC calls.
     pub calls: Calls,
@@ -72,7 +72,7 @@ pub struct Metrics {
 
 impl Metrics {
     /// Creates zeroed metrics. `is_extensive` enables gRPC latency histograms.
-    pub fn new(is_extensive: bool) -> Arc<Self> {
+    pub(crate) fn new(is_extensive: bool) -> Arc<Self> {
         let registry = Registry::new();
         let scrapes = Scrapes::new(&registry, &[]);
         // A scrape cannot fail, but etcd reports these codes from the start.

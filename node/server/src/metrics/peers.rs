@@ -10,7 +10,7 @@ use super::buckets;
 
 /// The metrics of one peer link.
 #[derive(Debug)]
-pub struct PeerMetrics {
+pub(crate) struct PeerMetrics {
     /// Separate from the member's, so that the series disappear with the peer.
     pub registry: Registry,
     pub connections: Connections,
@@ -19,7 +19,7 @@ pub struct PeerMetrics {
 }
 
 impl PeerMetrics {
-    pub fn new(own: NodeId, peer: NodeId) -> Self {
+    pub(crate) fn new(own: NodeId, peer: NodeId) -> Self {
         let registry = Registry::new();
         let (own, peer) = (own.to_string(), peer.to_string());
         Self {
@@ -83,7 +83,7 @@ metric_group! {
 
 impl Sent {
     /// Records the outcome of a snapshot transfer that started at `begin`.
-    pub fn end_snapshot(&self, begin: Instant, has_arrived: bool) {
+    pub(crate) fn end_snapshot(&self, begin: Instant, has_arrived: bool) {
         self.open_snapshots.dec();
         let counts = (&self.snapshots, &self.lost_snapshots, &self.snapshot_times);
         count_snapshot(counts, begin, has_arrived);
@@ -92,7 +92,7 @@ impl Sent {
 
 impl Received {
     /// Records the outcome of receiving a snapshot, which started at `begin`.
-    pub fn end_snapshot(&self, begin: Instant, is_complete: bool) {
+    pub(crate) fn end_snapshot(&self, begin: Instant, is_complete: bool) {
         self.open_snapshots.dec();
         let counts = (&self.snapshots, &self.lost_snapshots, &self.snapshot_times);
         count_snapshot(counts, begin, is_complete);

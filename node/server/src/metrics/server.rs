@@ -40,7 +40,7 @@ metric_group! {
 
 /// The kind of a request to consensus.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RequestKind {
+pub(crate) enum RequestKind {
     /// A command to append to the Raft log.
     Proposal,
     /// A ReadIndex request.
@@ -51,14 +51,14 @@ pub enum RequestKind {
 
 /// The labels of a health check.
 #[derive(Clone, Copy, Debug)]
-pub struct HealthCheck {
+pub(crate) struct HealthCheck {
     pub check: Check,
     /// Whether the endpoint was `/readyz` rather than `/livez`.
     pub is_readyz: bool,
 }
 
 /// Tracks a request that is waiting for consensus. As in etcd, an abandoned proposal has failed.
-pub struct InFlight<'a> {
+pub(crate) struct InFlight<'a> {
     server: &'a Server,
     kind: RequestKind,
     /// True until the request succeeds.
@@ -67,7 +67,7 @@ pub struct InFlight<'a> {
 
 impl InFlight<'_> {
     /// Records the request's result and latency.
-    pub fn finish(mut self, result: &RequestOutcome, time: Duration) {
+    pub(crate) fn finish(mut self, result: &RequestOutcome, time: Duration) {
         self.has_failed = matches!(result, RequestOutcome::Failed(_));
         if self.kind == RequestKind::Read && self.has_failed {
             self.server.failed_reads.inc();
@@ -88,12 +88,12 @@ impl Drop for InFlight<'_> {
 
 impl Server {
     /// Starts tracking a request to consensus.
-    pub fn begin_request(&self, kind: RequestKind) -> InFlight<'_> {
+    pub(crate) fn begin_request(&self, kind: RequestKind) -> InFlight<'_> {
         InFlight { server: self, kind, has_failed: true }
     }
 
     /// Counts the result of a learner promotion, on the leader.
-    pub fn count_promotion(&self, done: Result<(), RequestError>) {
+    pub(crate) fn count_promotion(&self, done: Result<(), RequestError>) {
         match done {
             Ok(()) => self.promotions.inc(),
             Err(reason) => self.refused_promotions.with_label_values(&[reason.status().1]).inc(),
@@ -101,7 +101,7 @@ impl Server {
     }
 
     /// Counts the result of a health check.
-    pub fn count_check(&self, check: HealthCheck, is_ok: bool) {
+    pub(crate) fn count_check(&self, check: HealthCheck, is_ok: bool) {
         let (name, endpoint) =
             (check.check.name(), if check.is_readyz { "readyz" } else { "livez" });
         self.checks.with_label_values(&[name, endpoint]).set(is_ok.into());
@@ -112,7 +112,7 @@ impl Server {
 
 /// A check of the member's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Check {
+pub(crate) enum Check {
     /// No CORRUPT alarm is active.
     DataCorruption,
     /// A local read succeeds.
@@ -125,7 +125,7 @@ pub enum Check {
 
 impl Check {
     /// Returns the name used in paths, queries and metrics.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::DataCorruption => "data_corruption",
             Self::SerializableRead => "serializable_read",
@@ -136,5 +136,5 @@ impl Check {
 }
 
 /// The checks of `/readyz`: all of them, in declaration order.
-pub const READY: [Check; 4] =
+pub(crate) const READY: [Check; 4] =
     [Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];

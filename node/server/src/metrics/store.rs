@@ -63,7 +63,7 @@ metric_group! {
 
 impl KeySpace {
     /// Counts what an applied command did.
-    pub fn count_applied(&self, response: &Response) {
+    pub(crate) fn count_applied(&self, response: &Response) {
         match response {
             Response::Put(_) => self.puts.inc(),
             Response::DeleteRange(_) => self.deletes.inc(),
@@ -82,7 +82,7 @@ impl KeySpace {
     }
 
     /// Counts the operations of a read.
-    pub fn count_read(&self, response: &RouterResponse) {
+    pub(crate) fn count_read(&self, response: &RouterResponse) {
         match response {
             RouterResponse::Range(_) => self.ranges.inc(),
             RouterResponse::Txn(found) => {
@@ -113,14 +113,14 @@ impl KeySpace {
 
     /// Counts the keys that were deleted with a lease. As with etcd, each is a delete, and several
     /// of them are a transaction.
-    pub fn count_released(&self, keys: usize) {
+    pub(crate) fn count_released(&self, keys: usize) {
         self.deletes.inc_by(keys as u64);
         self.txns.inc_by(u64::from(keys > 1));
     }
 
     /// Counts a step of removing history. On the last step, `compaction` is when the removal
     /// started.
-    pub fn count_sweep(&self, removed: usize, pause: Duration, compaction: Option<Instant>) {
+    pub(crate) fn count_sweep(&self, removed: usize, pause: Duration, compaction: Option<Instant>) {
         self.removed.inc_by(removed as u64);
         if let Some(begin) = compaction {
             self.compactions.observe(milliseconds(begin.elapsed()));
@@ -167,7 +167,7 @@ fn milliseconds(time: Duration) -> f64 {
 
 impl Leases {
     /// Counts a lease grant, revocation or expiry.
-    pub fn count(&self, fact: &Fact) {
+    pub(crate) fn count(&self, fact: &Fact) {
         match fact {
             Fact::LeaseGranted(_, span) => {
                 self.granted.inc();
@@ -185,14 +185,14 @@ impl Leases {
 
 /// The alarms raised since startup. As in etcd, a disarmed one is exported as 0.
 #[derive(Debug, Default)]
-pub struct RaisedAlarms(Mutex<BTreeSet<(u64, i32)>>);
+pub(crate) struct RaisedAlarms(Mutex<BTreeSet<(u64, i32)>>);
 
 /// Above this number, disarmed alarms are forgotten, because a client can raise one for any ID.
 const MAX_ALARMS: usize = 100;
 
 impl RaisedAlarms {
     /// Records the active alarms.
-    pub fn record(&self, alarms: &[AlarmMember]) {
+    pub(crate) fn record(&self, alarms: &[AlarmMember]) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() > MAX_ALARMS {
             known.clear();
@@ -200,7 +200,7 @@ impl RaisedAlarms {
         known.extend(alarms.iter().map(alarm_key));
     }
 
-    pub fn export(&self, now: &[AlarmMember], scrape: &mut Scrape) {
+    pub(crate) fn export(&self, now: &[AlarmMember], scrape: &mut Scrape) {
         self.record(now);
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now: BTreeSet<_> = now.iter().map(alarm_key).collect();

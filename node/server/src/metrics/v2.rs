@@ -20,7 +20,7 @@ const CHANGES: [(V2Action, &str); 6] = [
 
 /// The v2 operations since startup. Each pair of counters is `[failures, successes]`.
 #[derive(Debug)]
-pub struct Counts {
+pub(crate) struct Counts {
     pub start: (Instant, i64),
     gets: [AtomicU64; 2],
     changes: [[AtomicU64; 2]; CHANGES.len()],
@@ -29,7 +29,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             start: (Instant::now(), now()),
             gets: Default::default(),
@@ -39,12 +39,12 @@ impl Counts {
         })
     }
 
-    pub fn count_get(&self, is_ok: bool) {
+    pub(crate) fn count_get(&self, is_ok: bool) {
         self.gets[usize::from(is_ok)].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts an applied change, regardless of which member proposed it.
-    pub fn count_change(&self, (action, is_ok): (V2Action, bool)) {
+    pub(crate) fn count_change(&self, (action, is_ok): (V2Action, bool)) {
         match CHANGES.iter().position(|(counted, _)| *counted == action) {
             Some(at) => &self.changes[at][usize::from(is_ok)],
             None => &self.expired,
@@ -53,12 +53,12 @@ impl Counts {
     }
 
     /// Counts a long-polling request until the guard is dropped.
-    pub fn begin_wait(self: &Arc<Self>) -> WaitGuard {
+    pub(crate) fn begin_wait(self: &Arc<Self>) -> WaitGuard {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         WaitGuard(Arc::clone(self))
     }
 
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         let number = |counter: &AtomicU64| Value::from(counter.load(Ordering::Relaxed));
         let mut all = Map::new();
         let changes = CHANGES.iter().zip(&self.changes).map(|((_, name), counts)| (*name, counts));
@@ -73,7 +73,7 @@ impl Counts {
 }
 
 /// Keeps a long-polling request counted.
-pub struct WaitGuard(Arc<Counts>);
+pub(crate) struct WaitGuard(Arc<Counts>);
 
 impl Drop for WaitGuard {
     fn drop(&mut self) {

@@ -24,7 +24,7 @@ use crate::supervisor::{Phase, Supervisor};
 const INTERVAL: Duration = TICK.saturating_mul(EXCHANGE_INTERVAL.0 as u32);
 
 /// Returns this member's status once it has decided, or `None` after a shutdown.
-pub fn run(
+pub(crate) fn run(
     listeners: &StartupListeners<'_>,
     supervisor: &Supervisor,
     participant: Participant,

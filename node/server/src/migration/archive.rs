@@ -19,14 +19,14 @@ const QUORATE: &str = "quorate";
 const DATABASE: &str = "db";
 
 /// The directories of one member.
-pub struct Archive {
+pub(crate) struct Archive {
     member: PathBuf,
     snap: PathBuf,
     wal: PathBuf,
 }
 
 impl Archive {
-    pub fn of(root: &Path, wal: Option<&Path>) -> Self {
+    pub(crate) fn of(root: &Path, wal: Option<&Path>) -> Self {
         Self {
             member: root.join("member"),
             snap: root.join("member/snap"),
@@ -35,28 +35,28 @@ impl Archive {
     }
 
     /// Returns the directories of etcd's archived database and WAL.
-    pub fn etcd(&self) -> [PathBuf; 2] {
+    pub(crate) fn etcd(&self) -> [PathBuf; 2] {
         [self.snap.join(ETCD), self.wal.join(ETCD)]
     }
 
     /// Returns the `--data-dir` and `--wal-dir` of Quorate's files after [`Self::restore`].
-    pub fn quorate(&self) -> [PathBuf; 2] {
+    pub(crate) fn quorate(&self) -> [PathBuf; 2] {
         [self.member.join(QUORATE), self.wal.join(QUORATE)]
     }
 
     /// Whether etcd's database is in the archive.
-    pub fn has_database(&self) -> bool {
+    pub(crate) fn has_database(&self) -> bool {
         self.snap.join(ETCD).join(DATABASE).symlink_metadata().is_ok()
     }
 
     /// Whether etcd's WAL is in the archive.
-    pub fn has_wal(&self) -> bool {
+    pub(crate) fn has_wal(&self) -> bool {
         numbered_files(&self.wal.join(ETCD), "wal").is_ok_and(|files| !files.is_empty())
     }
 
     /// Moves etcd's files aside, so that no script copies the stale database as a backup. The database
     /// moves last: Quorate's files have names like etcd's, and appear only after it is gone.
-    pub fn store(&self) -> io::Result<()> {
+    pub(crate) fn store(&self) -> io::Result<()> {
         if !self.snap.join(DATABASE).try_exists()? {
             return Ok(());
         }
@@ -73,7 +73,7 @@ impl Archive {
 
     /// Moves Quorate's files aside, and etcd's back. The database is the first to return, so while it
     /// is in the archive, all files outside are Quorate's.
-    pub fn restore(&self) -> io::Result<()> {
+    pub(crate) fn restore(&self) -> io::Result<()> {
         let [snap, wal] = self.etcd();
         if self.has_database() {
             let [data, own_wal] = self.quorate();

@@ -14,7 +14,7 @@ use crate::member::Member;
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Watches a running member's view of its peers.
-pub struct Cleanup {
+pub(crate) struct Cleanup {
     member: Arc<Member>,
     fence: Fence,
     is_done: AtomicBool,
@@ -22,13 +22,13 @@ pub struct Cleanup {
 
 impl Cleanup {
     /// A member without peers has its fence moved when this returns.
-    pub fn new(member: Arc<Member>, fence: Fence) -> Arc<Self> {
+    pub(crate) fn new(member: Arc<Member>, fence: Fence) -> Arc<Self> {
         let cleanup = Self { member, is_done: AtomicBool::new(!fence.is_own()), fence };
         cleanup.check();
         Arc::new(cleanup)
     }
 
-    pub async fn run(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>) {
         while !self.is_done.load(Ordering::Relaxed) {
             sleep(INTERVAL).await;
             block_in_place(|| self.check());
@@ -36,7 +36,7 @@ impl Cleanup {
     }
 
     /// Moves the fence if that is due. After an error, the next start retries.
-    pub fn check(&self) {
+    pub(crate) fn check(&self) {
         let Self { member, fence, is_done } = self;
         if member.directory.pending_migration(&member.store()).is_none()
             && !is_done.swap(true, Ordering::Relaxed)

@@ -25,7 +25,7 @@ use crate::startup::own_urls::{OwnUrls, ReportLookups};
 const PART_BYTES: usize = 1 << 20;
 
 /// What a member knows of etcd's files without converting them.
-pub struct Source {
+pub(crate) struct Source {
     /// Its log has no size and no checksum.
     pub status: Status,
     /// The last entry that is known to be committed.
@@ -33,14 +33,14 @@ pub struct Source {
 }
 
 /// A member's etcd data, converted in memory.
-pub struct Conversion {
+pub(crate) struct Conversion {
     pub store: Store,
     /// Its log still lacks the size and checksum.
     pub status: Status,
 }
 
 /// Converts the data, shows that a member can start from it, and fences the directory.
-pub fn prepare(config: &Config, fence: &Fence) -> Result<Status, Error> {
+pub(crate) fn prepare(config: &Config, fence: &Fence) -> Result<Status, Error> {
     let shown = config.data_dir.display();
     tracing::info!("converting the data of etcd in {shown}");
     let prepared = || {
@@ -66,7 +66,7 @@ pub fn prepare(config: &Config, fence: &Fence) -> Result<Status, Error> {
 
 impl Source {
     /// Reads the data directory, and changes nothing.
-    pub fn read(config: &Config, report: ReportLookups<'_>) -> Result<Self, Error> {
+    pub(crate) fn read(config: &Config, report: ReportLookups<'_>) -> Result<Self, Error> {
         let Position { owner, last, committed, members, .. } =
             Position::read(&config.data_dir, config.wal_dir.as_deref())
                 .or_kind(ErrorKind::Startup)?;
@@ -76,7 +76,7 @@ impl Source {
     }
 
     /// Rejects a WAL that has lost entries which the database has applied.
-    pub fn check_wal(&self, config: &Config) -> Result<(), Error> {
+    pub(crate) fn check_wal(&self, config: &Config) -> Result<(), Error> {
         let (Log { term, index, .. }, applied) = (&self.status.log, self.committed);
         if self.status.log.reaches(applied) {
             return Ok(());
@@ -92,7 +92,7 @@ impl Source {
 
 impl Conversion {
     /// Reads the data directory, and changes nothing.
-    pub fn read(config: &Config) -> Result<Self, Error> {
+    pub(crate) fn read(config: &Config) -> Result<Self, Error> {
         let Etcd { mut store, last, owner, members, has_v2_keys } =
             etcd::read_unlocked(&config.data_dir, config.wal_dir.as_deref(), config.election)
                 .or_kind(ErrorKind::Startup)?;
@@ -114,7 +114,7 @@ impl Conversion {
     }
 
     /// Writes the converted data durably.
-    pub fn write(mut self, fence: &Fence) -> Result<Status, Error> {
+    pub(crate) fn write(mut self, fence: &Fence) -> Result<Status, Error> {
         let identity = self.status.identity();
         let mut file = DataFile::create(fence.converted(identity.member))?;
         let mut capture = self.store.capture(identity.cluster);

@@ -10,7 +10,7 @@ use quorate_common::fs::sync_directory;
 use crate::error::Error;
 
 /// A file that is being written. Dropping it deletes what is incomplete.
-pub struct DataFile {
+pub(crate) struct DataFile {
     path: PathBuf,
     file: File,
     size: u64,
@@ -18,26 +18,26 @@ pub struct DataFile {
 }
 
 impl DataFile {
-    pub fn create(path: PathBuf) -> Result<Self, Error> {
+    pub(crate) fn create(path: PathBuf) -> Result<Self, Error> {
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(draft(&path));
         let file = file.map_err(|error| Error::file("write", &path, error))?;
         Ok(Self { file, path, size: 0, checksum: 0 })
     }
 
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.size += bytes.len() as u64;
         self.checksum = crc32c::crc32c_append(self.checksum, bytes);
         self.file.write_all(bytes).map_err(|error| Error::file("write", &self.path, error))
     }
 
     /// Returns the size and CRC-32C of the bytes written so far.
-    pub fn digest(&self) -> (u64, u32) {
+    pub(crate) fn digest(&self) -> (u64, u32) {
         (self.size, self.checksum)
     }
 
     /// Makes the file durable under its final name.
-    pub fn finish(self) -> Result<(), Error> {
+    pub(crate) fn finish(self) -> Result<(), Error> {
         (self.file.sync_all())
             .and_then(|()| fs::rename(draft(&self.path), &self.path))
             .and_then(|()| self.path.parent().map_or(Ok(()), sync_directory))

@@ -39,7 +39,7 @@ const OTHER_HISTORY: &str = "only one of the two has a freshly restored director
 const MIGRATING: &str = "this member cannot serve yet: it is migrating from etcd";
 
 /// The state that the driver shares with its tasks and the peer port.
-pub struct Exchange {
+pub(crate) struct Exchange {
     pub participant: Mutex<Participant>,
     /// Sent to contact all peers at once.
     pub dial: watch::Sender<()>,
@@ -54,10 +54,10 @@ pub struct Exchange {
 
 /// The peer port during a migration.
 #[derive(Clone)]
-pub struct MigrationPort(pub Arc<Exchange>);
+pub(crate) struct MigrationPort(pub Arc<Exchange>);
 
 impl Exchange {
-    pub fn new(participant: Participant, fence: Fence, dialer: Dialer) -> Arc<Self> {
+    pub(crate) fn new(participant: Participant, fence: Fence, dialer: Dialer) -> Arc<Self> {
         Arc::new(Self {
             own: participant.agreement().status().identity(),
             participant: Mutex::new(participant),
@@ -75,7 +75,7 @@ impl Exchange {
     }
 
     /// Requests the status of `peer`, at the first of its URLs that responds.
-    pub async fn contact(&self, peer: NodeId) {
+    pub(crate) async fn contact(&self, peer: NodeId) {
         let expected = Identity { member: peer, ..self.own };
         let mut response = Err(PeerRequestError::Failed("it has no valid peer URL".to_owned()));
         for url in self.urls(peer) {
@@ -98,7 +98,7 @@ impl Exchange {
     }
 
     /// Downloads the converted data of `log` from the first holder that delivers it.
-    pub async fn download(&self, log: &Log, holders: &[NodeId]) -> Result<(), String> {
+    pub(crate) async fn download(&self, log: &Log, holders: &[NodeId]) -> Result<(), String> {
         let mut last = "no member has a usable peer URL".to_owned();
         for url in holders.iter().flat_map(|holder| self.urls(*holder)) {
             match self.download_from(&url, log).await {

@@ -22,7 +22,7 @@ use crate::etcd::wal_path;
 use crate::member::threads::random_id;
 
 /// Installs the decision in `status`, and records that the migration is complete.
-pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Error> {
+pub(crate) fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Error> {
     let (root, snap, store) =
         (&config.data_dir, fence.snap(), config.data_dir.join("member/store"));
     let wal = wal_path(root, config.wal_dir.as_deref());

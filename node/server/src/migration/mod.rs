@@ -12,15 +12,15 @@
 
 mod agree;
 mod archive;
-pub mod cleanup;
+pub(crate) mod cleanup;
 mod convert;
 mod data_file;
-pub mod dry_run;
+pub(crate) mod dry_run;
 mod exchange;
 mod install;
 mod rehearsal;
 mod report;
-pub mod unfence;
+pub(crate) mod unfence;
 
 use std::fs::File;
 
@@ -42,7 +42,7 @@ use crate::startup::waiting::StartupListeners;
 use crate::supervisor::Supervisor;
 
 /// A migration that is not complete.
-pub struct Migration {
+pub(crate) struct Migration {
     fence: Fence,
     start: Start,
     /// On the data directory, and on etcd's database: an etcd that passed the fence just before it
@@ -55,7 +55,7 @@ type Start = (Participant, Option<Error>);
 
 impl Migration {
     /// Locks and inspects the directory. Returns `None` if there is nothing to migrate.
-    pub fn begin(listeners: &StartupListeners<'_>) -> Result<Option<Self>, Error> {
+    pub(crate) fn begin(listeners: &StartupListeners<'_>) -> Result<Option<Self>, Error> {
         let config = listeners.config;
         let (root, fence) = (&config.data_dir, Fence::of(&config.data_dir));
         // The normal startup reports a directory that cannot be inspected.
@@ -72,7 +72,7 @@ impl Migration {
 
     /// Agrees with the peers on the data, and installs it. Calls `on_wait` before it waits for
     /// them indefinitely. Returns `false` after a shutdown.
-    pub fn finish(
+    pub(crate) fn finish(
         self,
         listeners: &StartupListeners<'_>,
         supervisor: &Supervisor,

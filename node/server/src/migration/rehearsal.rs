@@ -31,7 +31,7 @@ use crate::startup::security::Security;
 const SCRATCH: &str = "quorate-rehearsal-";
 
 /// Scratch directories, which are deleted when this is dropped.
-pub struct Rehearsal<'a> {
+pub(crate) struct Rehearsal<'a> {
     real: &'a Config,
     scratch: Config,
     /// Dry runs may overlap with each other, and with the migration.
@@ -39,7 +39,7 @@ pub struct Rehearsal<'a> {
 }
 
 impl<'a> Rehearsal<'a> {
-    pub fn new(real: &'a Config) -> Result<Self, Error> {
+    pub(crate) fn new(real: &'a Config) -> Result<Self, Error> {
         let (root, wal) = (&real.data_dir, wal_path(&real.data_dir, real.wal_dir.as_deref()));
         check_permissions(root, &wal)?;
         let failed = |error: io::Error| Error::file("write to", root, error);
@@ -63,12 +63,12 @@ impl<'a> Rehearsal<'a> {
 
     /// Returns the scratch directory's fence, which must get the converted data before
     /// [`Self::run`].
-    pub fn fence(&self) -> Fence {
+    pub(crate) fn fence(&self) -> Fence {
         Fence::of(&self.scratch.data_dir)
     }
 
     /// Starts as if this member's log had been chosen.
-    pub fn run(self, status: &Status) -> Result<(), Error> {
+    pub(crate) fn run(self, status: &Status) -> Result<(), Error> {
         let explain = |reason: String| {
             let paths = |config: &Config| {
                 [wal_path(&config.data_dir, config.wal_dir.as_deref()), config.data_dir.clone()]
@@ -126,7 +126,7 @@ impl ClusterLocator for NoPeers {
 }
 
 /// Deletes all scratch directories, including those of killed processes.
-pub fn remove_scratch(root: &Path, wal: Option<&Path>) {
+pub(crate) fn remove_scratch(root: &Path, wal: Option<&Path>) {
     let listings = [root.join("member"), wal_path(root, wal)].into_iter().flat_map(fs::read_dir);
     for file in listings.flatten().flatten() {
         if file.file_name().to_string_lossy().starts_with(SCRATCH)

@@ -17,13 +17,13 @@ const REPLACE: &str = "remove this member with `quorate ctl member remove`, add 
      it on empty directories with the flags that `member add` prints";
 
 /// Formats a member's name and peer URLs.
-pub fn describe(member: &Member) -> String {
+pub(crate) fn describe(member: &Member) -> String {
     let name = if member.name.is_empty() { &NodeId(member.id).to_string() } else { &member.name };
     format!("{name} at {}", member.peer_ur_ls.join(","))
 }
 
 /// Describes what the member is waiting for. `errors` has the last error for each peer.
-pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> String {
+pub(crate) fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> String {
     let agreement = participant.agreement();
     let (fenced, missing): (Vec<_>, Vec<_>) =
         agreement.peers().into_iter().partition(|(id, _)| agreement.is_fenced(*id));
@@ -52,7 +52,7 @@ pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> 
 }
 
 /// Explains that the member cannot read its log position, and so has not contacted its peers.
-pub fn unreadable(config: &Config, reason: &str) -> String {
+pub(crate) fn unreadable(config: &Config, reason: &str) -> String {
     format!(
         "cannot migrate from etcd: {reason}; nothing was changed{}. If this cannot be fixed, migrate \
          the other members, then {REPLACE}; if they are not a quorum, restore a backup",
@@ -61,7 +61,7 @@ pub fn unreadable(config: &Config, reason: &str) -> String {
 }
 
 /// Explains that the conversion failed and the peers have not migrated without this member.
-pub fn blocked(config: &Config, participant: &Participant, reason: &str) -> String {
+pub(crate) fn blocked(config: &Config, participant: &Participant, reason: &str) -> String {
     let (agreement, root) = (participant.agreement(), config.data_dir.display());
     let rollback_hint = unfence_hint(config, " after");
     let mut text = format!(
@@ -82,7 +82,7 @@ pub fn blocked(config: &Config, participant: &Participant, reason: &str) -> Stri
 }
 
 /// Explains that the member has committed entries that the chosen log lacks.
-pub fn diverged(config: &Config, chosen: &Log) -> String {
+pub(crate) fn diverged(config: &Config, chosen: &Log) -> String {
     let root = config.data_dir.display();
     let wal = config.wal_dir.as_ref().map(|wal| format!(" --wal-dir {}", shell::quote(wal)));
     format!(

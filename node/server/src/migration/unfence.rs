@@ -68,7 +68,7 @@ pub fn unfence(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfenced,
 }
 
 /// Whether etcd's tools have restored `member/`, and neither etcd nor a migration has run on it.
-pub fn is_freshly_restored(root: &Path, wal: Option<&Path>) -> bool {
+pub(crate) fn is_freshly_restored(root: &Path, wal: Option<&Path>) -> bool {
     let [archive, _] = Archive::of(root, wal).etcd();
     etcd::is_data_dir(root) == Ok(true)
         && !archive.exists()

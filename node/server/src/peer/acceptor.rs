@@ -45,7 +45,7 @@ thread_local! {
 }
 
 /// The connections of this member to all others.
-pub struct Acceptor {
+pub(crate) struct Acceptor {
     member: Arc<Member>,
     peers: Arc<Peers>,
     open: Mutex<BTreeMap<NodeId, Arc<PeerConnections>>>,
@@ -53,7 +53,7 @@ pub struct Acceptor {
 
 impl Acceptor {
     /// Connects to all peers. Must be called inside the runtime.
-    pub fn new(member: Arc<Member>, peers: Arc<Peers>) -> Arc<Self> {
+    pub(crate) fn new(member: Arc<Member>, peers: Arc<Peers>) -> Arc<Self> {
         let begin = |link| PeerConnections::start(link, Arc::clone(&member));
         let links = peers.links();
         let open = links.iter().map(|(peer, link)| (*peer, begin(Arc::clone(link)))).collect();
@@ -64,7 +64,7 @@ impl Acceptor {
 
     /// Updates the connections for added, readdressed and removed members. Must be called inside
     /// the runtime.
-    pub fn update_members(&self) {
+    pub(crate) fn update_members(&self) {
         let (members, removed) = {
             let store = self.member.store();
             let removed = |peer: &NodeId| store.has_removed(*peer);
@@ -145,7 +145,7 @@ impl Acceptor {
 }
 
 /// Responds to a handshake. The identity check runs even before there is an `acceptor`.
-pub fn respond(
+pub(crate) fn respond(
     member: &Member,
     acceptor: Option<&Acceptor>,
     request: Request<Incoming>,
@@ -188,7 +188,10 @@ fn log_wrong_recipient(incoming: Handshake, member: &Member) {
 }
 
 /// Returns the raw stream of an upgraded connection, and any bytes received after the handshake.
-pub async fn upgraded(upgrade: OnUpgrade, scale: TimeoutScale) -> Result<(Stream, Bytes), String> {
+pub(crate) async fn upgraded(
+    upgrade: OnUpgrade,
+    scale: TimeoutScale,
+) -> Result<(Stream, Bytes), String> {
     let upgraded = upgrade.await.map_err(|error| error.to_string())?;
     let parts = auto::upgrade::downcast::<TokioIo<Wire>>(upgraded);
     let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
@@ -201,4 +204,4 @@ pub async fn upgraded(upgrade: OnUpgrade, scale: TimeoutScale) -> Result<(Stream
 }
 
 /// The acceptor, which is set once this member has joined its cluster.
-pub type OnceJoined = Arc<OnceLock<Arc<Acceptor>>>;
+pub(crate) type OnceJoined = Arc<OnceLock<Arc<Acceptor>>>;

@@ -37,7 +37,7 @@ use crate::member::Member;
 use crate::supervisor::critical;
 
 /// All connections to one member.
-pub struct PeerConnections {
+pub(crate) struct PeerConnections {
     link: Arc<Link>,
     member: Arc<Member>,
     state: Mutex<State>,
@@ -67,7 +67,7 @@ struct Connection {
 
 impl PeerConnections {
     /// Starts maintaining connections to a peer. Must be called inside the runtime.
-    pub fn start(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
+    pub(crate) fn start(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
         let state = State {
             machine: link::Link::new(link.urls().len(), link.dialer.scale()),
             open: BTreeMap::new(),
@@ -82,12 +82,12 @@ impl PeerConnections {
     }
 
     /// Handles a change of the peer's URLs.
-    pub fn readdress(self: &Arc<Self>) {
+    pub(crate) fn readdress(self: &Arc<Self>) {
         self.step(Input::Addresses(self.link.urls().len()));
     }
 
     /// Closes all connections permanently.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.clock.get().inspect(|clock| clock.abort());
         for (_, connection) in std::mem::take(&mut self.lock().open) {
             connection.task.abort();
@@ -98,12 +98,17 @@ impl PeerConnections {
     }
 
     /// Sends any probe that is due without waiting for the next tick.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.changed.notify_one();
     }
 
     /// Takes over an incoming connection whose handshake was accepted.
-    pub fn accept(self: &Arc<Self>, upgrade: OnUpgrade, protocol: u64, process: Option<Start>) {
+    pub(crate) fn accept(
+        self: &Arc<Self>,
+        upgrade: OnUpgrade,
+        protocol: u64,
+        process: Option<Start>,
+    ) {
         let mut state = self.lock();
         state.accepted += 1;
         let number = state.accepted;
@@ -114,7 +119,7 @@ impl PeerConnections {
     }
 
     /// Steps the state machine and executes its outputs.
-    pub fn step(self: &Arc<Self>, input: Input) {
+    pub(crate) fn step(self: &Arc<Self>, input: Input) {
         self.step_in(&mut self.lock(), input);
         self.changed.notify_one();
     }

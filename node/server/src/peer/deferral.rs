@@ -19,7 +19,7 @@ use crate::member::Member;
 const DEFERRED_BY: HeaderName = HeaderName::from_static("quorate-deferred-by");
 
 /// Builds the response to a deferred request from `peer`.
-pub fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<Body> {
+pub(crate) fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<Body> {
     if deferral == Deferral::Duplicate {
         member.view.warnings.record(WarningCause::DuplicateProcess, Some(peer));
     }
@@ -33,12 +33,12 @@ pub fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<B
 }
 
 /// Returns the process that deferred a request, if this is such a response.
-pub fn read(headers: &HeaderMap) -> Option<Start> {
+pub(crate) fn read(headers: &HeaderMap) -> Option<Start> {
     parse_start(headers.get(DEFERRED_BY)?.to_str().ok()?)
 }
 
 /// Explains why a message from `peer` is deferred, for the log output of either side.
-pub fn describe(member: &Member, peer: NodeId, deferral: Deferral) -> String {
+pub(crate) fn describe(member: &Member, peer: NodeId, deferral: Deferral) -> String {
     if deferral == Deferral::Duplicate {
         return format!(
             "another process is already running as member {peer}, so the second one must wait: \

@@ -22,13 +22,13 @@ use crate::link::Link;
 use crate::member::Member;
 
 /// The maximum number of bytes read from a peer's rejection message.
-pub const MAX_REASON_BYTES: usize = 4096;
+pub(crate) const MAX_REASON_BYTES: usize = 4096;
 /// Every release of Quorate serves the handshake's path.
-pub const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
+pub(crate) const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
     serves stale serializable reads and silent watches: restart it as Quorate with --migrate-from-etcd";
 
 /// A connection whose handshake has succeeded.
-pub struct Established {
+pub(crate) struct Established {
     pub stream: Stream,
     /// The bytes that have arrived after the handshake.
     pub received: Bytes,
@@ -39,7 +39,7 @@ pub struct Established {
 }
 
 /// Connects to the peer of `link` at `url`. `reached` is called before the handshake.
-pub async fn connect(
+pub(crate) async fn connect(
     url: &str,
     link: &Link,
     member: &Member,
@@ -108,7 +108,7 @@ async fn upgrade(
 }
 
 /// Builds a request to `peer` whose headers identify this member and its data directory.
-pub fn request(
+pub(crate) fn request(
     url: &Url,
     path: &str,
     peer: NodeId,
@@ -123,12 +123,12 @@ pub fn request(
 }
 
 /// Formats the status and body of a rejection.
-pub async fn rejection_text(response: Response<Incoming>) -> String {
+pub(crate) async fn rejection_text(response: Response<Incoming>) -> String {
     read_error(response).await.to_string()
 }
 
 /// Reads the status and the reason from an error response.
-pub async fn read_error(response: Response<Incoming>) -> PeerRequestError {
+pub(crate) async fn read_error(response: Response<Incoming>) -> PeerRequestError {
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_REASON_BYTES).collect().await;
     let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());

@@ -22,13 +22,13 @@ const CAUSES: [(&str, DialFailure); 10] = [
     ("does not resolve", DialFailure::Unresolved),
 ];
 
-pub fn classify(error: &DialError) -> DialFailure {
+pub(crate) fn classify(error: &DialError) -> DialFailure {
     let DialError::Other(text) = error else { return DialFailure::Refused };
     of_text(text)
 }
 
 /// Like [`classify`], for the result of a request.
-pub fn of_request<T>(result: &Result<T, PeerRequestError>) -> DialFailure {
+pub(crate) fn of_request<T>(result: &Result<T, PeerRequestError>) -> DialFailure {
     result.as_ref().err().map_or(DialFailure::None, |error| of_text(&error.to_string()))
 }
 

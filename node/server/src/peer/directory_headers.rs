@@ -21,7 +21,7 @@ const JOINED: HeaderName = HeaderName::from_static("quorate-joined");
 const REFUSED: HeaderName = HeaderName::from_static("quorate-refused");
 
 /// Adds the headers for a data directory.
-pub fn write(introduction: &Introduction, headers: &mut HeaderMap) {
+pub(crate) fn write(introduction: &Introduction, headers: &mut HeaderMap) {
     // Hex digits and dots are always valid in a header.
     if let Ok(value) = HeaderValue::try_from(format_start(introduction.start)) {
         headers.insert(DIRECTORY, value);
@@ -37,7 +37,7 @@ pub fn write(introduction: &Introduction, headers: &mut HeaderMap) {
 }
 
 /// Reads the directory headers of `member`. Returns `None` if its release does not send them.
-pub fn read(
+pub(crate) fn read(
     headers: &HeaderMap,
     member: NodeId,
 ) -> Result<Option<Introduction>, handshake::PeerRejection> {
@@ -56,11 +56,11 @@ pub fn read(
     Ok(Some(Introduction { member, start, earlier, joined: headers.contains_key(JOINED) }))
 }
 
-pub fn format_start(Start { directory, number, token }: Start) -> String {
+pub(crate) fn format_start(Start { directory, number, token }: Start) -> String {
     format!("{directory}.{number:x}.{token:x}")
 }
 
-pub fn parse_start(text: &str) -> Option<Start> {
+pub(crate) fn parse_start(text: &str) -> Option<Start> {
     let mut numbers = text.split('.').map(|number| u64::from_str_radix(number, 16).ok());
     let mut next = || numbers.next().flatten();
     let start = Start { directory: Incarnation(next()?), number: next()?, token: next()? };
@@ -77,7 +77,7 @@ fn parse_earlier(text: &str) -> Option<Earlier> {
 }
 
 /// Builds the rejection of a member's data directory.
-pub fn rejection(member: NodeId, reason: RejectReason) -> handshake::PeerRejection {
+pub(crate) fn rejection(member: NodeId, reason: RejectReason) -> handshake::PeerRejection {
     let text = match reason {
         RejectReason::Seen | RejectReason::Replaced => {
             format!("{member} is registered with another data directory")
@@ -95,12 +95,12 @@ pub fn rejection(member: NodeId, reason: RejectReason) -> handshake::PeerRejecti
 }
 
 /// Adds the header with the reason for rejecting a directory.
-pub fn write_rejection(reason: RejectReason, headers: &mut HeaderMap) {
+pub(crate) fn write_rejection(reason: RejectReason, headers: &mut HeaderMap) {
     headers.insert(REFUSED, HeaderValue::from_static(reason.name()));
 }
 
 /// Reads the reason why the peer rejected this member's directory, if it did.
-pub fn read_rejection(headers: &HeaderMap) -> Option<RejectReason> {
+pub(crate) fn read_rejection(headers: &HeaderMap) -> Option<RejectReason> {
     RejectReason::from_name(headers.get(REFUSED)?.to_str().ok()?)
 }
 

@@ -19,7 +19,7 @@ const EVIDENCE: HeaderName = HeaderName::from_static("quorate-evidence");
 const MAX_IDS: usize = 128;
 
 /// Adds the header.
-pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
+pub(crate) fn write(evidence: &Evidence, headers: &mut HeaderMap) {
     let ids = |ids: &BTreeSet<NodeId>| {
         ids.iter().take(MAX_IDS).map(NodeId::to_string).collect::<Vec<_>>().join(".")
     };
@@ -48,7 +48,7 @@ pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
 }
 
 /// Reads the header; `None` if the peer's release does not send it.
-pub fn read(headers: &HeaderMap) -> Result<Option<Evidence>, PeerRejection> {
+pub(crate) fn read(headers: &HeaderMap) -> Result<Option<Evidence>, PeerRejection> {
     let parse = |value: &HeaderValue| parse(value.to_str().ok()?);
     headers.get(EVIDENCE).map(|value| parse(value).ok_or_else(|| malformed(&EVIDENCE))).transpose()
 }

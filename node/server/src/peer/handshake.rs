@@ -34,7 +34,7 @@ use tonic::body::Body;
 use super::directory_headers;
 
 /// The path of the handshake request.
-pub const PATH: &str = "/quorate/peer";
+pub(crate) const PATH: &str = "/quorate/peer";
 
 /// The protocol version that every release supports. A version covers the handshake, the frames and
 /// the envelopes.
@@ -51,7 +51,7 @@ const VERSION: HeaderName = HeaderName::from_static("quorate-protocol");
 const VERSIONS: HeaderName = HeaderName::from_static("quorate-versions");
 
 /// The error for a member of another cluster.
-pub const OTHER_CLUSTER: &str = "cluster ID mismatch: founded with another token, or restored from another \
+pub(crate) const OTHER_CLUSTER: &str = "cluster ID mismatch: founded with another token, or restored from another \
                              backup, or not restored";
 
 thread_local! {
@@ -61,7 +61,7 @@ thread_local! {
 
 /// A handshake request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Handshake {
+pub(crate) struct Handshake {
     cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
@@ -83,24 +83,24 @@ pub struct PeerRejection {
 }
 
 /// Whether the headers request or accept the protocol upgrade.
-pub fn upgrades(headers: &HeaderMap) -> bool {
+pub(crate) fn upgrades(headers: &HeaderMap) -> bool {
     headers.get(UPGRADE).is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(NAME.as_bytes()))
 }
 
 /// Adds the headers that request or accept the protocol upgrade.
-pub fn upgrade(headers: &mut HeaderMap) {
+pub(crate) fn upgrade(headers: &mut HeaderMap) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, NAME);
 }
 
 /// Adds the headers that accept a handshake.
-pub fn accept(headers: &mut HeaderMap) {
+pub(crate) fn accept(headers: &mut HeaderMap) {
     upgrade(headers);
     write_versions(headers);
 }
 
 /// Returns the newest version that both sides support, given the peer's headers.
-pub fn common_protocol(headers: &HeaderMap) -> Result<u64, PeerRejection> {
+pub(crate) fn common_protocol(headers: &HeaderMap) -> Result<u64, PeerRejection> {
     let theirs = match headers.get(VERSIONS) {
         Some(versions) => {
             versions.to_str().ok().and_then(range).ok_or_else(|| malformed(&VERSIONS))?
@@ -124,13 +124,13 @@ pub fn common_protocol(headers: &HeaderMap) -> Result<u64, PeerRejection> {
 
 impl Handshake {
     /// Creates a handshake from `identity` to `peer`.
-    pub fn new(identity: Identity, peer: NodeId) -> Self {
+    pub(crate) fn new(identity: Identity, peer: NodeId) -> Self {
         let Identity { cluster, member: from } = identity;
         Self { cluster, from, to: peer, protocol: *SUPPORTED.end() }
     }
 
     /// Adds its headers to a request.
-    pub fn write(&self, headers: &mut HeaderMap) {
+    pub(crate) fn write(&self, headers: &mut HeaderMap) {
         upgrade(headers);
         let fields = [
             (CLUSTER, self.cluster.0),
@@ -148,12 +148,12 @@ impl Handshake {
     }
 
     /// Parses a handshake and checks its recipient. The caller checks that `from` is a member.
-    pub fn read(headers: &HeaderMap, identity: Identity) -> Result<Self, PeerRejection> {
+    pub(crate) fn read(headers: &HeaderMap, identity: Identity) -> Result<Self, PeerRejection> {
         Self::parse(headers)?.check(identity)
     }
 
     /// Parses a handshake without checking its recipient.
-    pub fn parse(headers: &HeaderMap) -> Result<Self, PeerRejection> {
+    pub(crate) fn parse(headers: &HeaderMap) -> Result<Self, PeerRejection> {
         if !upgrades(headers) {
             return Err(reject(
                 StatusCode::UPGRADE_REQUIRED,
@@ -168,12 +168,12 @@ impl Handshake {
     }
 
     /// Returns the member that the sender expects.
-    pub fn recipient(&self) -> Identity {
+    pub(crate) fn recipient(&self) -> Identity {
         Identity { cluster: self.cluster, member: self.to }
     }
 
     /// Rejects a handshake that is not addressed to `identity`.
-    pub fn check(self, identity: Identity) -> Result<Self, PeerRejection> {
+    pub(crate) fn check(self, identity: Identity) -> Result<Self, PeerRejection> {
         let Self { cluster, to, .. } = self;
         if cluster != identity.cluster {
             // The sender keeps retrying, so log it only once.
@@ -189,7 +189,7 @@ impl Handshake {
     }
 
     /// Builds the rejection for a sender that is not a peer.
-    pub fn unknown_member(&self) -> PeerRejection {
+    pub(crate) fn unknown_member(&self) -> PeerRejection {
         forbid(format!("{} is not a peer in this cluster", self.from))
     }
 }
@@ -243,7 +243,7 @@ fn field(headers: &HeaderMap, name: &HeaderName) -> Result<u64, PeerRejection> {
 }
 
 /// Parses a hexadecimal header. Returns `None` if it is missing or malformed.
-pub fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
+pub(crate) fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     let text = headers.get(name).and_then(|value| value.to_str().ok());
     text.and_then(|text| u64::from_str_radix(text, 16).ok())
 }

@@ -22,14 +22,14 @@ use crate::link::Peers;
 use crate::member::Member;
 
 /// The path of the request.
-pub const PATH: &str = "/quorate/hash";
+pub(crate) const PATH: &str = "/quorate/hash";
 
 const REVISION: HeaderName = HeaderName::from_static("quorate-revision");
 const HASH: HeaderName = HeaderName::from_static("quorate-hash");
 const COMPACTED: HeaderName = HeaderName::from_static("quorate-compacted");
 
 /// Computes this member's keyspace hash up to `revision`.
-pub async fn local_hash(member: &Member, revision: i64) -> Result<KvHash, String> {
+pub(crate) async fn local_hash(member: &Member, revision: i64) -> Result<KvHash, String> {
     // Call as a health check, which is served even before the member is ready.
     let call = Call { caller: Caller::Health, request: RouterRequest::HashKv(revision) };
     match member.calls().call(call).await {
@@ -46,7 +46,7 @@ pub async fn local_hash(member: &Member, revision: i64) -> Result<KvHash, String
 
 /// Serves a hash request. Once the sender is known to be a peer, runs the callback that keeps the
 /// connection open.
-pub async fn respond(
+pub(crate) async fn respond(
     headers: HeaderMap,
     member: &Member,
     peers: &Peers,
@@ -90,7 +90,7 @@ async fn receive(
 
 /// Requests the hash up to `revision` from `peer`, trying each of its URLs. The caller sets the
 /// timeout.
-pub async fn send(
+pub(crate) async fn send(
     member: &Member,
     peers: &Peers,
     peer: NodeId,

@@ -13,7 +13,7 @@ use quorate_common::url::Url;
 use crate::link::Dialer;
 
 /// Sends a request on a new connection, which closes with the response. The caller bounds the time.
-pub async fn send(
+pub(crate) async fn send(
     (url, dialer): (&Url, &Dialer),
     method: Method,
     path: &str,
@@ -28,7 +28,7 @@ pub async fn send(
 }
 
 /// Whether etcd serves this peer URL. Only etcd has the probing endpoint of its Raft transport.
-pub async fn is_etcd(url: &Url, dialer: &Dialer) -> bool {
+pub(crate) async fn is_etcd(url: &Url, dialer: &Dialer) -> bool {
     let response = send((url, dialer), Method::GET, "/raft/probing", Bytes::new()).await;
     response.is_ok_and(|response| response.status() == StatusCode::OK)
 }

@@ -10,7 +10,7 @@ use super::{deferral, directory_headers, evidence_header};
 use crate::member::Member;
 
 /// Adds this member's half of the check to a request or a response.
-pub fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
+pub(crate) fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
     let connected = member.directory.processes().connected(peer);
     let hello =
         with_standing(member, |admission| admission.hello(peer, &member.store(), connected));
@@ -19,7 +19,7 @@ pub fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
 }
 
 /// Reads the half that `peer` has addressed to `to`. Release 0.1.0 sends none.
-pub fn read(
+pub(crate) fn read(
     peer: NodeId,
     to: Identity,
     headers: &HeaderMap,
@@ -29,13 +29,13 @@ pub fn read(
 }
 
 /// Decides whether the peer's half may be evaluated yet.
-pub fn screen(member: &Member, hello: Option<&Hello>) -> Result<(), Deferral> {
+pub(crate) fn screen(member: &Member, hello: Option<&Hello>) -> Result<(), Deferral> {
     let Some(hello) = hello else { return Ok(()) };
     member.directory.with(|it| it.screen_hello(hello, &mut member.directory.processes()))
 }
 
 /// Evaluates the peer's half.
-pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), PeerRejection> {
+pub(crate) fn check(member: &Member, hello: Option<&Hello>) -> Result<(), PeerRejection> {
     let Some(hello) = hello else { return Ok(()) };
     let outcome = with_standing(member, |admission| admission.on_hello(hello, &member.store()));
     let peer = hello.from.member;
@@ -56,7 +56,7 @@ pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), PeerRejection
 }
 
 /// Evaluates the response of a peer that this member has dialed.
-pub fn check_response(
+pub(crate) fn check_response(
     member: &Member,
     peer: NodeId,
     headers: &HeaderMap,
@@ -75,7 +75,7 @@ pub fn check_response(
 }
 
 /// Builds the rejection for while `member` accepts no connections yet.
-pub fn not_joined(member: NodeId) -> PeerRejection {
+pub(crate) fn not_joined(member: NodeId) -> PeerRejection {
     reject(
         StatusCode::SERVICE_UNAVAILABLE,
         format!("member {member} has not joined its cluster yet"),

@@ -31,14 +31,14 @@ use crate::member::Member;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The path of the request.
-pub const PATH: &str = "/quorate/directory";
+pub(crate) const PATH: &str = "/quorate/directory";
 
 /// Set if the responder had neither voted nor acknowledged entries when it first saw the requester,
 /// so that the two can bootstrap a cluster together.
 const INITIAL_MEMBER: HeaderName = HeaderName::from_static("quorate-founder");
 
 /// Serves a peer's join request.
-pub fn respond(headers: &HeaderMap, member: &Member) -> Response<Body> {
+pub(crate) fn respond(headers: &HeaderMap, member: &Member) -> Response<Body> {
     receive(headers, member).unwrap_or_else(PeerRejection::into_response)
 }
 
@@ -79,7 +79,7 @@ fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, PeerR
 }
 
 /// Sends a join request to `peer`, trying each of its URLs. Fails if it gets no usable reply.
-pub async fn send(
+pub(crate) async fn send(
     (urls, dialer): (&[String], &Dialer),
     peer: NodeId,
     directory: &DirectoryIdentity,

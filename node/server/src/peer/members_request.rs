@@ -31,18 +31,18 @@ use crate::link::Dialer;
 use crate::member::Member;
 
 /// The path of the request.
-pub const PATH: &str = "/quorate/members";
+pub(crate) const PATH: &str = "/quorate/members";
 
 const CLUSTER: HeaderName = HeaderName::from_static("quorate-cluster");
 /// The version of the cluster.
 const VERSION: HeaderName = HeaderName::from_static("quorate-cluster-version");
 /// The response timeout. It excludes DNS resolution, because a resolver may wait this long for its
 /// first server.
-pub const TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Serves the member list to any client of the peer port.
-pub fn respond(member: &Member) -> Response<Body> {
+pub(crate) fn respond(member: &Member) -> Response<Body> {
     let (table, version) = {
         let store = member.store();
         let Some(RunningCluster { members, .. }) =
@@ -75,7 +75,7 @@ pub async fn send(
 }
 
 /// Like [`send`], on an open connection and without a timeout.
-pub async fn send_to(
+pub(crate) async fn send_to(
     stream: Stream,
     url: &Url,
 ) -> Result<(RunningCluster, ClusterVersion), PeerRequestError> {

@@ -27,15 +27,15 @@ use super::error::PeerRequestError;
 use super::http_request::send;
 
 /// The path of an exchange.
-pub const PATH: &str = "/quorate/migration";
+pub(crate) const PATH: &str = "/quorate/migration";
 /// How long a peer may take for a response, or for the next part of one.
-pub const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_STATUS_BYTES: usize = 256 << 10;
 const NO_MIGRATION: &str = "it runs Quorate, and no migration is in progress there; restore it from \
      the same backup, or replace the member that has etcd's files";
 
 /// Sends `own` status to the `expected` peer, and returns the peer's.
-pub async fn exchange(
+pub(crate) async fn exchange(
     peer: (&Url, &Dialer),
     expected: Identity,
     own: &Status,
@@ -49,7 +49,7 @@ pub async fn exchange(
 }
 
 /// Requests the converted data of `owner`.
-pub async fn download(
+pub(crate) async fn download(
     peer: (&Url, &Dialer),
     own: &Status,
     owner: NodeId,
@@ -58,19 +58,19 @@ pub async fn download(
 }
 
 /// Returns the member whose converted data `path` names.
-pub fn downloaded_member(path: &str) -> Option<NodeId> {
+pub(crate) fn downloaded_member(path: &str) -> Option<NodeId> {
     u64::from_str_radix(path.strip_prefix(PATH)?.strip_prefix('/')?, 16).ok().map(NodeId)
 }
 
 /// Reads the body of a request, or of the response to an exchange.
-pub async fn read_status(body: Incoming, dialer: &Dialer) -> Result<Status, String> {
+pub(crate) async fn read_status(body: Incoming, dialer: &Dialer) -> Result<Status, String> {
     let body = dialer.wait(TIMEOUT, Limited::new(body, MAX_STATUS_BYTES).collect()).await;
     let body = body?.map_err(|error| error.to_string())?;
     Status::decode(body.to_bytes()).map_err(|_| "invalid migration status".to_owned())
 }
 
 /// Responds to an exchange. A running member has a status until all members have migrated.
-pub fn respond(own: Option<&Status>) -> Response<Body> {
+pub(crate) fn respond(own: Option<&Status>) -> Response<Body> {
     let Some(own) = own else {
         return unavailable(NO_MIGRATION.to_owned());
     };

@@ -21,24 +21,24 @@
 //! Messages may be lost, as Raft expects. The core's `link/` decides when to dial, which connection
 //! to use, and how to pace and resume bulk messages.
 
-pub mod acceptor;
+pub(crate) mod acceptor;
 mod connections;
 mod deferral;
-pub mod dial;
-pub mod dial_failure;
+pub(crate) mod dial;
+pub(crate) mod dial_failure;
 mod directory_headers;
-pub mod error;
+pub(crate) mod error;
 mod evidence_header;
-pub mod handshake;
-pub mod hash_request;
-pub mod http_request;
+pub(crate) mod handshake;
+pub(crate) mod hash_request;
+pub(crate) mod http_request;
 mod identity_check;
-pub mod join_request;
-pub mod members_request;
-pub mod migration_request;
+pub(crate) mod join_request;
+pub(crate) mod members_request;
+pub(crate) mod migration_request;
 mod probe;
 mod reader;
 mod release_headers;
-pub mod reload_check;
+pub(crate) mod reload_check;
 #[cfg(test)]
 mod tests;

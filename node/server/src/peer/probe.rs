@@ -9,11 +9,11 @@ use std::time::Instant;
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Returns the nanoseconds since an arbitrary point in this process.
-pub fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Returns the nanoseconds elapsed since `time`.
-pub fn age(time: u64) -> u64 {
+pub(crate) fn age(time: u64) -> u64 {
     now().saturating_sub(time)
 }

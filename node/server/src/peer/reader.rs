@@ -22,7 +22,7 @@ use crate::link::{Link, Route};
 use crate::member::Member;
 
 /// The receiving side of a peer connection.
-pub struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     member: &'a Member,
     link: &'a Link,
     connection: &'a Route,
@@ -44,13 +44,18 @@ enum Disconnect {
 
 impl<'a> Reader<'a> {
     /// Creates a reader that starts with the bytes already received.
-    pub fn new(member: &'a Member, link: &'a Link, connection: &'a Route, received: &[u8]) -> Self {
+    pub(crate) fn new(
+        member: &'a Member,
+        link: &'a Link,
+        connection: &'a Route,
+        received: &[u8],
+    ) -> Self {
         Self { member, link, connection, frames: Frames::new(connection.framing, received) }
     }
 
     /// Receives envelopes until the connection closes, and returns the reason. Sets `has_received`
     /// whenever bytes arrive.
-    pub async fn listen(
+    pub(crate) async fn listen(
         &mut self,
         mut stream: impl AsyncRead + Unpin,
         has_received: &AtomicBool,
@@ -79,7 +84,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads why the peer closes a connection on which it sends nothing else.
-    pub async fn read_reason(&mut self, stream: impl AsyncRead + Unpin) -> String {
+    pub(crate) async fn read_reason(&mut self, stream: impl AsyncRead + Unpin) -> String {
         let mut reason = self.frames.rest().to_vec();
         let result = stream.take(MAX_REASON_BYTES as u64).read_to_end(&mut reason).await;
         // Prefer a reason that arrived before the connection failed.

@@ -21,7 +21,7 @@ const RELEASE: HeaderName = HeaderName::from_static("quorate-release");
 const FEATURE_LEVEL: HeaderName = HeaderName::from_static("quorate-feature-level");
 
 /// Adds the headers.
-pub fn write(headers: &mut HeaderMap) {
+pub(crate) fn write(headers: &mut HeaderMap) {
     headers.insert(FEATURE_LEVEL, FeatureLevel::LATEST.0.into());
     // Digits and a dot are always valid in a header.
     if let Ok(value) = HeaderValue::try_from(version::RELEASE.to_string()) {
@@ -49,7 +49,7 @@ fn read_level(headers: &HeaderMap) -> Result<FeatureLevel, PeerRejection> {
 }
 
 /// Checks and records the release of a peer that has passed the identity check.
-pub fn check_and_record(
+pub(crate) fn check_and_record(
     member: &Member,
     other: NodeId,
     headers: &HeaderMap,
@@ -62,7 +62,11 @@ pub fn check_and_record(
 }
 
 /// Rejects a peer whose release is too old for this cluster.
-pub fn check(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), PeerRejection> {
+pub(crate) fn check(
+    member: &Member,
+    other: NodeId,
+    headers: &HeaderMap,
+) -> Result<(), PeerRejection> {
     let (release, level) = (read(headers)?, read_level(headers)?);
     let required = member.store().feature_level();
     if level < required {

@@ -35,7 +35,7 @@ struct Settings {
     reloads: [u64; 2],
 }
 
-pub async fn run(member: Arc<Member>, peers: Arc<Peers>) {
+pub(crate) async fn run(member: Arc<Member>, peers: Arc<Peers>) {
     // As of the last connection that has worked.
     let mut verified = BTreeMap::<NodeId, Settings>::new();
     loop {

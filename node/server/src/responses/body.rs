@@ -32,7 +32,7 @@ const MAX_FRAME: usize = 2 * PIECE_BYTES;
 const SLOW_FRAME: Duration = Duration::from_millis(200);
 
 /// What keeps compaction from removing the values of a response.
-pub enum Pinned {
+pub(crate) enum Pinned {
     Nothing,
     Pin(#[expect(dead_code, reason = "it is a guard")] store::Pin),
     /// The messages in the queue of a watch stream.
@@ -43,7 +43,7 @@ pub enum Pinned {
 
 /// The error that a client gets for an incomplete response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FailureMode {
+pub(crate) enum FailureMode {
     /// `Unavailable`, with the cause.
     Retryable,
     /// A timeout, because a retry would apply the write twice.
@@ -52,13 +52,13 @@ pub enum FailureMode {
 
 /// In the extensions of a response that a generated service encodes: supervise its body.
 #[derive(Clone)]
-pub struct Supervision {
+pub(crate) struct Supervision {
     pub ticket: Arc<Ticket>,
     pub pins_history: bool,
 }
 
 /// The part of a body that other tasks can reach.
-pub struct Sending {
+pub(crate) struct Sending {
     unsent: Mutex<Option<Unsent>>,
     was_polled: AtomicBool,
     /// Whether the body waits for values or events, rather than for its client.
@@ -85,7 +85,12 @@ struct Supervised {
 }
 
 /// Makes a body cancelable.
-pub fn supervise(body: Body, ticket: Arc<Ticket>, pinned: Pinned, failing: FailureMode) -> Body {
+pub(crate) fn supervise(
+    body: Body,
+    ticket: Arc<Ticket>,
+    pinned: Pinned,
+    failing: FailureMode,
+) -> Body {
     let unsent = Mutex::new(Some(Unsent { body, rest: Bytes::new(), pinned, waker: None }));
     let sending = Arc::new(Sending { unsent, was_polled: true.into(), is_idle: false.into() });
     ticket.attach(Arc::clone(&sending));
@@ -94,7 +99,7 @@ pub fn supervise(body: Body, ticket: Arc<Ticket>, pinned: Pinned, failing: Failu
 }
 
 /// Applies a [`Supervision`].
-pub fn supervise_if_marked(mut response: Response<Body>) -> Response<Body> {
+pub(crate) fn supervise_if_marked(mut response: Response<Body>) -> Response<Body> {
     let Some(Supervision { ticket, pins_history }) = response.extensions_mut().remove() else {
         return response;
     };
@@ -103,7 +108,7 @@ pub fn supervise_if_marked(mut response: Response<Body>) -> Response<Body> {
 }
 
 /// Makes a body cancelable, and keeps its memory reserved until its last frame is sent.
-pub fn supervise_and_hold(
+pub(crate) fn supervise_and_hold(
     body: Body,
     ticket: Arc<Ticket>,
     pinned: Pinned,
@@ -113,7 +118,7 @@ pub fn supervise_and_hold(
 }
 
 /// Keeps a ticket until the transport has sent or dropped all frames of a body.
-pub fn hold(body: Body, ticket: Arc<Ticket>) -> Body {
+pub(crate) fn hold(body: Body, ticket: Arc<Ticket>) -> Body {
     struct Held {
         data: Bytes,
         _ticket: Arc<Ticket>,
@@ -130,7 +135,7 @@ pub fn hold(body: Body, ticket: Arc<Ticket>) -> Body {
 }
 
 impl FailureMode {
-    pub fn status(self, cause: impl fmt::Display) -> Status {
+    pub(crate) fn status(self, cause: impl fmt::Display) -> Status {
         match self {
             Self::Retryable => Status::unavailable(cause.to_string()),
             Self::Applied => status(Unavailable::Timeout),
@@ -148,11 +153,11 @@ impl fmt::Display for Canceled {
 
 impl Sending {
     /// Whether the transport has taken none of the pending frames since the last call.
-    pub fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         !self.was_polled.swap(false, Relaxed) && !self.is_idle.load(Relaxed)
     }
 
-    pub fn cancel(&self) {
+    pub(crate) fn cancel(&self) {
         let unsent = self.unsent.lock().take();
         if let Some(Unsent { waker: Some(waker), .. }) = unsent {
             waker.wake();
@@ -160,7 +165,7 @@ impl Sending {
     }
 
     /// Lets compaction remove the values. Returns whether they were pinned.
-    pub fn unpin(&self) -> bool {
+    pub(crate) fn unpin(&self) -> bool {
         let mut unsent = self.unsent.lock();
         let Some(Unsent { pinned, .. }) = &mut *unsent else { return false };
         match pinned {

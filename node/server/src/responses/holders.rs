@@ -15,7 +15,7 @@ struct Holder {
 }
 
 /// Describes the hosts with the most bytes, given the client and the bytes of each response.
-pub fn describe(responses: impl Iterator<Item = (Option<SocketAddr>, usize)>) -> String {
+pub(crate) fn describe(responses: impl Iterator<Item = (Option<SocketAddr>, usize)>) -> String {
     let mut hosts: HashMap<Option<IpAddr>, Holder> = HashMap::new();
     for (address, bytes) in responses.filter(|(_, bytes)| *bytes > 0) {
         let holder = hosts.entry(address.map(|address| address.ip())).or_default();

@@ -31,11 +31,11 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use self::body::Sending;
-pub use self::body::{
+pub(crate) use self::body::{
     FailureMode, Pinned, Supervision, hold, supervise, supervise_and_hold, supervise_if_marked,
 };
-pub use self::pieces::{LoadTime, Pieces, framed, into_body};
-pub use self::ticket::{Reservation, Ticket};
+pub(crate) use self::pieces::{LoadTime, Pieces, framed, into_body};
+pub(crate) use self::ticket::{Reservation, Ticket};
 use crate::member::Member;
 
 /// How often clients are checked for progress.
@@ -45,7 +45,7 @@ const WARNING_DELAY: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The responses of one member that hold or wait for memory.
-pub struct Responses {
+pub(crate) struct Responses {
     state: Mutex<State>,
     /// The value of `--response-memory-bytes`.
     pub capacity: usize,
@@ -81,7 +81,7 @@ enum Turn {
 
 /// The connection that a response goes to.
 #[derive(Clone)]
-pub struct Client {
+pub(crate) struct Client {
     flow: Flow,
     connection: u64,
     address: Option<SocketAddr>,
@@ -89,16 +89,16 @@ pub struct Client {
 
 /// The client stopped reading while others needed its memory.
 #[derive(Clone, Copy, Debug)]
-pub struct Canceled;
+pub(crate) struct Canceled;
 
 impl Client {
-    pub fn new(remote: &Remote, flow: Flow) -> Self {
+    pub(crate) fn new(remote: &Remote, flow: Flow) -> Self {
         Self { flow, connection: remote.number, address: remote.address }
     }
 }
 
 impl Responses {
-    pub fn new(capacity: usize) -> Arc<Self> {
+    pub(crate) fn new(capacity: usize) -> Arc<Self> {
         let memory = ResponseMemory::new(ResponseLimits::new(capacity));
         Arc::new(Self {
             state: Mutex::new(State { memory, entries: HashMap::new(), deadline: None }),
@@ -111,23 +111,23 @@ impl Responses {
     }
 
     /// Returns the reserved bytes, and the number of responses that wait.
-    pub fn usage(&self) -> (usize, usize) {
+    pub(crate) fn usage(&self) -> (usize, usize) {
         let memory = &self.state.lock().memory;
         (memory.reserved(), memory.waiting())
     }
 
     /// See [`ResponseMemory::longest_delay`].
-    pub fn longest_delay(&self) -> Duration {
+    pub(crate) fn longest_delay(&self) -> Duration {
         TICK * self.state.lock().memory.longest_delay().0 as u32
     }
 
     /// Registers a response that holds nothing yet.
-    pub fn open(self: &Arc<Self>, client: Client) -> Arc<Ticket> {
+    pub(crate) fn open(self: &Arc<Self>, client: Client) -> Arc<Ticket> {
         self.open_with(client, ResponseMemory::open)
     }
 
     /// See [`ResponseMemory::open_watch`].
-    pub fn open_watch(self: &Arc<Self>, client: Client) -> Arc<Ticket> {
+    pub(crate) fn open_watch(self: &Arc<Self>, client: Client) -> Arc<Ticket> {
         self.open_with(client, ResponseMemory::open_watch)
     }
 
@@ -247,7 +247,7 @@ impl Responses {
 }
 
 /// Checks for slow and stalled clients, for as long as the runtime runs.
-pub async fn watch_clients(member: Arc<Member>) {
+pub(crate) async fn watch_clients(member: Arc<Member>) {
     tokio::join!(member.responses.share_values(), check_periodically(&member));
 }
 

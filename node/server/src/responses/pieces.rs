@@ -27,7 +27,7 @@ use crate::member::queues::stream::trailers;
 const LARGE_DROP_BYTES: usize = 1 << 20;
 
 /// The unsent part of a message.
-pub struct Pieces {
+pub(crate) struct Pieces {
     member: Arc<Member>,
     message: LazyMessage,
     /// `None` if the member itself reads the message.
@@ -39,10 +39,10 @@ pub struct Pieces {
 
 /// The time spent loading and encoding a response, without the waits for its client.
 #[derive(Clone, Debug, Default)]
-pub struct LoadTime(Arc<AtomicU64>);
+pub(crate) struct LoadTime(Arc<AtomicU64>);
 
 /// Puts gRPC's flag and length before a message. Returns `None` if it is too long for that.
-pub fn framed(message: LazyMessage) -> Option<LazyMessage> {
+pub(crate) fn framed(message: LazyMessage) -> Option<LazyMessage> {
     let mut prefix = Vec::with_capacity(PREFIX);
     prefix.put_u8(0);
     prefix.put_u32(u32::try_from(message.len()).ok()?);
@@ -53,7 +53,9 @@ pub fn framed(message: LazyMessage) -> Option<LazyMessage> {
 }
 
 /// Makes a body of pieces, which ends with the status of the first error.
-pub fn into_body(pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Body {
+pub(crate) fn into_body(
+    pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+) -> Body {
     let frames = stream::unfold(Some(Box::pin(pieces)), |pieces| async {
         let mut pieces = pieces?;
         let status = match pieces.next().await {
@@ -68,7 +70,7 @@ pub fn into_body(pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'sta
 
 impl Pieces {
     /// The ticket must have [started a stream](Ticket::start_stream).
-    pub fn new(
+    pub(crate) fn new(
         member: Arc<Member>,
         message: LazyMessage,
         ticket: Option<Arc<Ticket>>,
@@ -78,12 +80,12 @@ impl Pieces {
     }
 
     /// Adds the time of the pieces to a call's report.
-    pub fn complete(&mut self, report: Box<Report>) -> LoadTime {
+    pub(crate) fn complete(&mut self, report: Box<Report>) -> LoadTime {
         self.report.insert((report, LoadTime::default())).1.clone()
     }
 
     /// Returns the next piece, if any is left.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.message.is_empty() {
             return Ok(None);
         }
@@ -122,7 +124,7 @@ impl Pieces {
         piece.map_err(|removed| self.failing.status(removed))
     }
 
-    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    pub(crate) fn into_stream(self) -> impl Stream<Item = Result<Bytes, Status>> + Send {
         stream::try_unfold(self, |mut pieces| async {
             Ok(pieces.next().await?.map(|piece| (piece, pieces)))
         })
@@ -147,7 +149,7 @@ impl Drop for Pieces {
 }
 
 impl LoadTime {
-    pub fn get(&self) -> Duration {
+    pub(crate) fn get(&self) -> Duration {
         Duration::from_nanos(self.0.load(Relaxed))
     }
 }

@@ -18,7 +18,7 @@ use super::{Canceled, Client, Responses, Turn};
 const PIECES_IN_TRANSPORT: usize = 2;
 
 /// A registered response. Dropping it releases its memory.
-pub struct Ticket {
+pub(crate) struct Ticket {
     responses: Arc<Responses>,
     id: ResponseId,
     frames: FrameLimit,
@@ -38,7 +38,7 @@ pub(super) struct NextPiece {
 
 /// The memory of one response. A tiny response, or one for the member itself, is never registered.
 #[derive(Default)]
-pub struct Reservation {
+pub(crate) struct Reservation {
     client: Option<Client>,
     ticket: Option<Arc<Ticket>>,
     is_waiting: bool,
@@ -51,18 +51,18 @@ impl Ticket {
     }
 
     /// Waits until the response holds at least `bytes`.
-    pub async fn acquire(&self, bytes: usize) -> Result<(), Canceled> {
+    pub(crate) async fn acquire(&self, bytes: usize) -> Result<(), Canceled> {
         if self.reserve(bytes) { Ok(()) } else { self.wait().await }
     }
 
     /// See [`ResponseMemory::shrink`].
-    pub fn shrink(&self, bytes: usize) {
+    pub(crate) fn shrink(&self, bytes: usize) {
         self.is_streaming.store(false, Relaxed);
         self.responses.update(|state| state.memory.shrink(self.id, bytes));
     }
 
     /// See [`ResponseMemory::start_stream`].
-    pub fn start_stream(&self, held: usize) {
+    pub(crate) fn start_stream(&self, held: usize) {
         self.is_streaming.store(true, Relaxed);
         self.responses.update(|state| state.memory.start_stream(self.id, held));
     }
@@ -155,24 +155,24 @@ impl Drop for Ticket {
 }
 
 impl Reservation {
-    pub fn new(client: Option<Client>) -> Self {
+    pub(crate) fn new(client: Option<Client>) -> Self {
         Self { client, ..Self::default() }
     }
 
     /// Grows to at least `bytes`. If this returns false, drop the response and [`Self::wait`].
-    pub fn reserve(&mut self, responses: &Arc<Responses>, bytes: usize) -> bool {
+    pub(crate) fn reserve(&mut self, responses: &Arc<Responses>, bytes: usize) -> bool {
         if bytes > ResponseLimits::EXEMPT {
             self.is_waiting = self.register(responses).is_some_and(|ticket| !ticket.reserve(bytes));
         }
         !self.is_waiting
     }
 
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.is_waiting
     }
 
     /// Waits for the memory that [`Self::reserve`] did not get.
-    pub async fn wait(&mut self) -> Result<(), Canceled> {
+    pub(crate) async fn wait(&mut self) -> Result<(), Canceled> {
         self.is_waiting = false;
         match &self.ticket {
             Some(ticket) => ticket.wait().await,
@@ -181,12 +181,12 @@ impl Reservation {
     }
 
     /// Returns the ticket, if the response is registered.
-    pub fn ticket(&self) -> Option<&Arc<Ticket>> {
+    pub(crate) fn ticket(&self) -> Option<&Arc<Ticket>> {
         self.ticket.as_ref()
     }
 
     /// Returns the ticket for a streamed body. Panics if the response has no client.
-    pub fn into_ticket(mut self, responses: &Arc<Responses>) -> Arc<Ticket> {
+    pub(crate) fn into_ticket(mut self, responses: &Arc<Responses>) -> Arc<Ticket> {
         Arc::clone(self.register(responses).expect("the response is for a client"))
     }
 

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use crate::member::Member;
 
 /// Runs auto-compaction until the runtime shuts down.
-pub async fn compact_history(member: Arc<Member>, retention: Retention) {
+pub(crate) async fn compact_history(member: Arc<Member>, retention: Retention) {
     let mut machine = AutoCompaction::new(retention);
     let mut input = CompactionInput::Tick(Ticks(0));
     let mut clock = Instant::now();

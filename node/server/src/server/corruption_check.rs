@@ -29,7 +29,11 @@ const TICK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs the periodic checks until the runtime shuts down, and raises a CORRUPT alarm for each
 /// mismatch.
-pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, schedule: HashCheckSchedule) {
+pub(crate) async fn compare_members(
+    member: Arc<Member>,
+    peers: Arc<Peers>,
+    schedule: HashCheckSchedule,
+) {
     let comparison = HashCheck::new(all_members(&member, &peers), schedule);
     let mut comparison = CheckDriver::new(member, peers, comparison);
     loop {
@@ -48,7 +52,7 @@ pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, schedule: H
 
 /// Runs the initial corruption check before this member participates. Stops the member if its
 /// keyspace differs.
-pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
+pub(crate) async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
     let revision = member.store().revision();
     let comparison = HashCheck::once(all_members(member, peers), revision);
     let mut comparison = CheckDriver::new(Arc::clone(member), Arc::clone(peers), comparison);

@@ -61,7 +61,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a member until it has stopped and released everything. Sends its addresses to `opened` once
 /// it owns its ports and its data directory.
-pub fn run(
+pub(crate) fn run(
     supervisor: &Arc<Supervisor>,
     mut config: Config,
     peer_listener: Option<TcpListener>,

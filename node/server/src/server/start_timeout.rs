@@ -18,14 +18,14 @@ const EXTEND_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Extends systemd's start timeout. Otherwise systemd would kill and restart a member whose repair
 /// takes longer, and the repair would never finish.
-pub struct StartTimeout {
+pub(crate) struct StartTimeout {
     loading: JoinHandle<()>,
 }
 
 impl StartTimeout {
     /// Extends the timeout while the member reads or repairs its files, or looks for a peer to get
     /// its data from.
-    pub fn extend_while_loading(runtime: &Runtime) -> Self {
+    pub(crate) fn extend_while_loading(runtime: &Runtime) -> Self {
         let loading = runtime.spawn(async {
             loop {
                 sleep(EXTEND_INTERVAL).await;
@@ -38,7 +38,7 @@ impl StartTimeout {
     /// Once the member runs, extends the timeout only while it waits for a keyspace or for disk
     /// space, receives a snapshot, or persists or applies entries. A member that merely has no
     /// quorum times out, so that `systemctl start` reports it.
-    pub async fn extend_while_catching_up(self, member: Arc<Member>) {
+    pub(crate) async fn extend_while_catching_up(self, member: Arc<Member>) {
         self.loading.abort();
         let position = || {
             let view = member.status.view();

@@ -16,7 +16,7 @@ use tracing::field::display;
 use crate::config::{Config, url_strings};
 
 /// Logs the effective configuration.
-pub fn configuration(config: &Config) {
+pub(crate) fn configuration(config: &Config) {
     let wal_dir = config.wal_dir.as_deref().map(|path| display(path.display()));
     tracing::info!(
         version = version::OWN,
@@ -49,7 +49,7 @@ pub fn configuration(config: &Config) {
 }
 
 /// Logs the member's identity, once its data is loaded.
-pub fn identity(identity: Identity, members: &[Member], version: ClusterVersion) {
+pub(crate) fn identity(identity: Identity, members: &[Member], version: ClusterVersion) {
     let own = members.iter().find(|member| member.id == identity.member.0);
     tracing::info!(
         "local-member-id" = %identity.member,
@@ -63,7 +63,7 @@ pub fn identity(identity: Identity, members: &[Member], version: ClusterVersion)
 }
 
 /// Logs etcd's line for each listen URL, once the member is ready.
-pub fn serving(config: &Config) {
+pub(crate) fn serving(config: &Config) {
     for url in &config.listen_peer {
         tracing::info!(address = %url, "serving peer traffic");
     }

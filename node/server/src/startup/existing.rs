@@ -34,10 +34,10 @@ use crate::peer::members_request;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This member's IDs, and the cluster that lists it.
-pub type Joining = (Identity, RunningCluster);
+pub(crate) type Joining = (Identity, RunningCluster);
 
 /// Queries the peers until one of them lists this member.
-pub async fn find_cluster(
+pub(crate) async fn find_cluster(
     config: &Config,
     dialer: &Dialer,
     own: Option<Identity>,
@@ -130,7 +130,11 @@ fn not_listed_error(config: &Config, own: Option<Identity>) -> String {
 }
 
 /// Polls the peers for the current voters and publishes them, until the receiver is dropped.
-pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, sender: Sender<BTreeSet<NodeId>>) {
+pub(crate) async fn follow_voters(
+    peers: Arc<Peers>,
+    own: ClusterId,
+    sender: Sender<BTreeSet<NodeId>>,
+) {
     while !sender.is_closed() {
         sleep(POLL_INTERVAL).await;
         let urls: Vec<String> = peers.links().values().flat_map(|link| link.urls()).collect();
@@ -149,7 +153,7 @@ pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, sender: Sender<BTr
 }
 
 /// Returns the URLs of the other members in `--initial-cluster`.
-pub fn peer_urls(config: &Config) -> Vec<&Url> {
+pub(crate) fn peer_urls(config: &Config) -> Vec<&Url> {
     let others = config.founders.iter().filter(|(name, _)| **name != config.listed_as);
     others.flat_map(|(_, urls)| urls).collect()
 }

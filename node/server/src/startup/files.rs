@@ -11,7 +11,7 @@ use crate::disk::Disk;
 use crate::error::{Error, ErrorKind};
 
 /// The files of a data directory during startup.
-pub struct Files<'a> {
+pub(crate) struct Files<'a> {
     data: &'a DataDir,
     /// The bytes of values that a loaded keyspace keeps in memory.
     cache: u64,
@@ -29,13 +29,13 @@ pub struct Files<'a> {
 
 impl<'a> Files<'a> {
     /// Opens nothing yet.
-    pub fn new(data: &'a DataDir, cache: u64) -> Self {
+    pub(crate) fn new(data: &'a DataDir, cache: u64) -> Self {
         let [member, wal, snapshots] = [data.member(), &data.wal(), &data.snap()].map(Disk::new);
         Self { data, cache, member, wal, snapshots, recovery: None, storage: None }
     }
 
     /// Executes one step of the planner.
-    pub fn execute(&mut self, operation: Operation) -> Result<(), Error> {
+    pub(crate) fn execute(&mut self, operation: Operation) -> Result<(), Error> {
         let (path, snapshots) = (self.data.store(), self.data.snap());
         let written = match operation {
             Operation::Wal(op) => return self.execute(Operation::File(Area::Wal, op)),
@@ -143,6 +143,6 @@ impl From<StorageError> for BackendError {
 }
 
 /// Formats the error for a backend that cannot be opened or written.
-pub fn write_error(data: &DataDir, error: &StorageError) -> String {
+pub(crate) fn write_error(data: &DataDir, error: &StorageError) -> String {
     format!("cannot open the backend in {}: {error}", data.store().display())
 }

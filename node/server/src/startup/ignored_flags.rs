@@ -9,7 +9,7 @@ use quorate_core::types::NodeId;
 use crate::config::Config;
 
 /// Logs the ignored flags, as a warning if they contradict the stored configuration.
-pub fn log_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[Member]) {
+pub(crate) fn log_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[Member]) {
     let conflicting = conflicting_flags(config, own, members);
     let state = (!config.may_found).then_some("--initial-cluster-state=existing");
     let names: Vec<&str> = state.into_iter().chain(conflicting.iter().copied()).collect();

@@ -29,7 +29,7 @@ const LAST_RESPONSE: Duration = Duration::from_millis(50);
 /// runtime shuts down.
 ///
 /// For a member that was added to a running cluster, `voters` tracks that cluster's voters.
-pub async fn join(
+pub(crate) async fn join(
     member: Arc<Member>,
     peers: Arc<Peers>,
     acceptor: OnceJoined,
@@ -50,7 +50,7 @@ pub async fn join(
 }
 
 /// Stops serving and exits as soon as this member is rejected.
-pub async fn exit_when_rejected(member: Arc<Member>) {
+pub(crate) async fn exit_when_rejected(member: Arc<Member>) {
     let rejection = member.directory.rejected().await;
     member.waiters.stop();
     sleep(LAST_RESPONSE).await;

@@ -25,13 +25,13 @@ use crate::member::threads::{DurableState, random_id};
 /// The size of a preallocated WAL segment: enough for tens of thousands of small puts, yet
 /// acceptable for a nearly empty member.
 const SEGMENT_BYTES: u64 = 8 << 20;
-pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES };
+pub(crate) const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES };
 
 const JOINING: &str = "it is contacting the cluster to join";
 
 /// Reads the data directory, after bootstrapping or joining a cluster if it is empty. A startup that
 /// fails leaves no new directory behind.
-pub fn load_or_bootstrap(
+pub(crate) fn load_or_bootstrap(
     config: &Config,
     data: &DataDir,
     cluster: &dyn ClusterLocator,
@@ -40,7 +40,7 @@ pub fn load_or_bootstrap(
 }
 
 /// Loads a scratch directory. Errors omit the recovery steps, which apply only to a real member.
-pub fn load_scratch(
+pub(crate) fn load_scratch(
     config: &Config,
     data: &DataDir,
     cluster: &dyn ClusterLocator,
@@ -49,7 +49,7 @@ pub fn load_scratch(
 }
 
 /// Rejects a cluster whose version is later than that of this member.
-pub fn check_release(store: &Store) -> Result<(), Error> {
+pub(crate) fn check_release(store: &Store) -> Result<(), Error> {
     store.version().admit(version::RELEASE).map_err(|reason| ErrorKind::Version.with(reason))
 }
 

@@ -16,18 +16,18 @@
 //!
 //! The decisions are in the core's `startup/`.
 
-pub mod announce;
-pub mod existing;
+pub(crate) mod announce;
+pub(crate) mod existing;
 mod files;
 mod ignored_flags;
-pub mod join;
-pub mod load;
-pub mod offline;
-pub mod own_urls;
-pub mod peers;
-pub mod publish;
-pub mod restored;
-pub mod security;
+pub(crate) mod join;
+pub(crate) mod load;
+pub(crate) mod offline;
+pub(crate) mod own_urls;
+pub(crate) mod peers;
+pub(crate) mod publish;
+pub(crate) mod restored;
+pub(crate) mod security;
 #[cfg(test)]
 mod tests;
-pub mod waiting;
+pub(crate) mod waiting;

@@ -13,22 +13,22 @@ use quorate_core::types::NodeId;
 use super::waiting::ReportGuard;
 
 /// Makes the ports report a wait for DNS, if they do not report anything yet.
-pub type ReportLookups<'a> = &'a dyn Fn() -> Option<ReportGuard>;
+pub(crate) type ReportLookups<'a> = &'a dyn Fn() -> Option<ReportGuard>;
 
 /// The advertised peer URLs, and the addresses of all URLs that were looked up.
-pub struct OwnUrls<'a> {
+pub(crate) struct OwnUrls<'a> {
     urls: &'a [Url],
     report: ReportLookups<'a>,
     resolved: RefCell<BTreeMap<String, Vec<SocketAddr>>>,
 }
 
 impl<'a> OwnUrls<'a> {
-    pub fn new(urls: &'a [Url], report: ReportLookups<'a>) -> Self {
+    pub(crate) fn new(urls: &'a [Url], report: ReportLookups<'a>) -> Self {
         Self { urls, report, resolved: RefCell::default() }
     }
 
     /// Returns the member that has these URLs literally, or else all that have the same addresses.
-    pub fn members(&self, members: &[Member]) -> Vec<NodeId> {
+    pub(crate) fn members(&self, members: &[Member]) -> Vec<NodeId> {
         let parse = |member: &Member| -> Vec<Url> {
             member.peer_ur_ls.iter().filter_map(|url| url.parse().ok()).collect()
         };
@@ -37,7 +37,7 @@ impl<'a> OwnUrls<'a> {
     }
 
     /// Like [`Self::members`], but returns indexes of `lists`.
-    pub fn matching(&self, lists: &[Vec<Url>]) -> Vec<usize> {
+    pub(crate) fn matching(&self, lists: &[Vec<Url>]) -> Vec<usize> {
         if let Some(index) = lists.iter().position(|list| is_same_text(list, self.urls)) {
             return vec![index];
         }

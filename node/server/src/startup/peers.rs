@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind};
 use crate::supervisor::{Phase, Supervisor};
 
 /// Locates a starting member's cluster.
-pub trait ClusterLocator {
+pub(crate) trait ClusterLocator {
     /// Runs discovery, if it is configured, and returns the configuration with the discovered
     /// initial members.
     fn discover(&self) -> Result<Option<Config>, Error> {
@@ -33,7 +33,7 @@ pub trait ClusterLocator {
 }
 
 /// Locates the cluster through `--initial-cluster` or discovery.
-pub struct ConfiguredPeers<'a> {
+pub(crate) struct ConfiguredPeers<'a> {
     /// The configuration, and the ports that report the wait to clients.
     pub listeners: StartupListeners<'a>,
     pub supervisor: &'a Supervisor,

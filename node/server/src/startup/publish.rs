@@ -28,9 +28,9 @@ use crate::supervisor::{Phase, Supervisor};
 
 /// Publishes this member's name and client URLs through Raft, and repeats that whenever the store
 /// does not list them. The member becomes ready once they are first applied and it has caught up.
-pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: Config) {
+pub(crate) async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: Config) {
     let (name, urls) = (config.name.clone(), url_strings(&config.advertise_client));
-    let mut machine = Publish::new();
+    let mut machine = Publish::default();
     let mut leader = member.status.leader();
     let mut input = PublishInput::Led(leader.borrow_and_update().is_some());
     let (id, mut ready) = (member.identity.member, false);
@@ -80,9 +80,9 @@ async fn becomes_ready(member: &Member) -> bool {
 }
 
 /// Transfers leadership to another member, if this one is the leader.
-pub async fn resign(member: &Member) {
+pub(crate) async fn resign(member: &Member) {
     let leads = || member.status.view().role == RoleKind::Leader;
-    let mut machine = Resign::new();
+    let mut machine = Resign::default();
     let request = Call { caller: Caller::System, request: Request::Resign };
     let calls = member.calls();
     let mut result = pin!(calls.call(request));

@@ -15,7 +15,7 @@ use crate::config::{Config, PortTls};
 use crate::error::{Classify, Error, ErrorKind};
 
 /// A member's TLS endpoints. Each is `None` if no URL needs it.
-pub struct Security {
+pub(crate) struct Security {
     /// Accepts client connections.
     pub clients: Option<SharedServer>,
     /// Accepts peer connections.
@@ -27,7 +27,7 @@ pub struct Security {
 impl Security {
     /// Reads all configured key and certificate files. Problems that do not prevent serving are
     /// only logged.
-    pub fn read(config: &Config) -> Result<Self, Error> {
+    pub(crate) fn read(config: &Config) -> Result<Self, Error> {
         if let Some(jwt) = &config.auth.jwt {
             jwt.check().or_kind(ErrorKind::Tls)?;
         }
@@ -60,7 +60,7 @@ impl Security {
 
     /// Finishes the setup that depends on the data directory: generated certificates and the stored
     /// peer URLs.
-    pub fn complete<'a>(
+    pub(crate) fn complete<'a>(
         mut self,
         config: &Config,
         data_dir: &Path,
@@ -85,12 +85,16 @@ impl Security {
 }
 
 /// Sets up TLS for the port called `name`, generating its certificate if necessary.
-pub fn tls_server(tls: &PortTls, data_dir: &Path, name: &str) -> Result<SharedServer, Error> {
+pub(crate) fn tls_server(
+    tls: &PortTls,
+    data_dir: &Path,
+    name: &str,
+) -> Result<SharedServer, Error> {
     tls.complete(data_dir, name).and_then(Server::new).map(Arc::new).or_kind(ErrorKind::Tls)
 }
 
 /// Sets up TLS for connections to peers, generating the certificate if necessary.
-pub fn tls_client(tls: &PortTls, data_dir: &Path) -> Result<SharedClient, Error> {
+pub(crate) fn tls_client(tls: &PortTls, data_dir: &Path) -> Result<SharedClient, Error> {
     let client = tls.complete(data_dir, "peer").and_then(|options| Client::new(options, b""));
     client.map(Arc::new).or_kind(ErrorKind::Tls)
 }

@@ -34,7 +34,7 @@ const REPORT_DELAY: Duration = Duration::from_millis(500);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The bound ports, and what is needed to serve them before the member exists.
-pub struct StartupListeners<'a> {
+pub(crate) struct StartupListeners<'a> {
     pub ports: &'a Ports,
     pub runtimes: &'a Runtimes,
     pub config: &'a Config,
@@ -43,24 +43,24 @@ pub struct StartupListeners<'a> {
 }
 
 /// Keeps the ports reporting the wait until it is dropped.
-pub struct ReportGuard(
+pub(crate) struct ReportGuard(
     #[expect(dead_code, reason = "the ports wait for its end")] watch::Sender<bool>,
 );
 
 impl StartupListeners<'_> {
     /// Starts reporting the wait on all ports.
-    pub fn report(&self, waiting: &Arc<Waiting>) -> Result<ReportGuard, Error> {
+    pub(crate) fn report(&self, waiting: &Arc<Waiting>) -> Result<ReportGuard, Error> {
         let peers = StartingPort::new(Arc::clone(waiting), PortKind::Peers, &self.config.origins);
         self.open(waiting, peers, REPORT_DELAY)
     }
 
     /// Starts reporting a wait for DNS. An error recurs when the member opens its ports.
-    pub fn report_lookups(&self) -> Option<ReportGuard> {
+    pub(crate) fn report_lookups(&self) -> Option<ReportGuard> {
         self.report(&Waiting::new("it is resolving the host names of peer URLs", None)).ok()
     }
 
     /// Starts reporting the wait to clients, and immediately serves the peer port with `peers`.
-    pub fn report_to_clients(
+    pub(crate) fn report_to_clients(
         &self,
         waiting: &Arc<Waiting>,
         peers: impl Handler,
@@ -69,7 +69,7 @@ impl StartupListeners<'_> {
     }
 
     /// Returns a dialer for peers. `needs_tls` says whether any of their URLs requires TLS.
-    pub fn dialer(&self, needs_tls: bool) -> Result<Dialer, Error> {
+    pub(crate) fn dialer(&self, needs_tls: bool) -> Result<Dialer, Error> {
         let mut tls = self.security.to_members.clone();
         if needs_tls && tls.is_none() {
             tls = Some(tls_client(&self.config.peer_tls, &self.config.data_dir)?);

@@ -23,7 +23,7 @@ use tonic::body::Body;
 use super::ClientPort;
 
 /// Serves a gateway request, over HTTP or a websocket.
-pub async fn serve(
+pub(crate) async fn serve(
     port: ClientPort,
     request: Request<Incoming>,
     mut remote: Arc<Remote>,

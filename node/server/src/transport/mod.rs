@@ -15,8 +15,8 @@
 //! Until the member has started and has a keyspace, `starting.rs` handles requests instead.
 
 mod json;
-pub mod sockets;
-pub mod starting;
+pub(crate) mod sockets;
+pub(crate) mod starting;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -84,7 +84,7 @@ const METRICS: &str = "/metrics";
 
 /// The optional APIs that are enabled.
 #[derive(Clone, Copy, Debug)]
-pub struct Apis {
+pub(crate) struct Apis {
     /// The JSON gateway.
     pub gateway: bool,
     /// The v2 API.
@@ -93,7 +93,7 @@ pub struct Apis {
 
 /// The request handler of the client port. Each request gets a clone with its own flow.
 #[derive(Clone)]
-pub struct ClientPort(Arc<ClientServices>, Flow);
+pub(crate) struct ClientPort(Arc<ClientServices>, Flow);
 
 struct ClientServices {
     lease: LeaseServer<Lease>,
@@ -120,11 +120,11 @@ struct WithoutStore {
 
 /// The request handler of the metrics port, which serves only metrics and health endpoints.
 #[derive(Clone)]
-pub struct MetricsPort(Arc<ClientServices>);
+pub(crate) struct MetricsPort(Arc<ClientServices>);
 
 /// The request handler of the peer port.
 #[derive(Clone)]
-pub struct PeerPort(Arc<PeerServices>);
+pub(crate) struct PeerPort(Arc<PeerServices>);
 
 struct PeerServices {
     member: Arc<Member>,
@@ -134,7 +134,7 @@ struct PeerServices {
 }
 
 /// A pending response. Always boxed, because the generated services box their futures.
-pub struct ResponseFuture {
+pub(crate) struct ResponseFuture {
     response: BoxFuture<Response<Body>, Infallible>,
     /// Maximum size of the request, in bytes.
     limit: usize,
@@ -148,7 +148,7 @@ pub struct ResponseFuture {
 
 impl ClientPort {
     /// Creates the client services of `member`. `limit` is the maximum message size in bytes.
-    pub fn new(
+    pub(crate) fn new(
         member: &Arc<Member>,
         peers: Arc<Peers>,
         (origins, enable_pprof): (Vec<String>, bool),
@@ -190,7 +190,7 @@ impl ClientPort {
     }
 
     /// Returns an empty share of the memory budget for large requests.
-    pub fn share(&self) -> Share {
+    pub(crate) fn share(&self) -> Share {
         self.budget().share()
     }
 
@@ -199,12 +199,12 @@ impl ClientPort {
     }
 
     /// Returns the maximum size of a request message, in bytes.
-    pub fn limit(&self) -> usize {
+    pub(crate) fn limit(&self) -> usize {
         self.0.limit
     }
 
     /// Returns whether the CORS policy allows `origin`.
-    pub fn allows_origin(&self, origin: &HeaderValue) -> bool {
+    pub(crate) fn allows_origin(&self, origin: &HeaderValue) -> bool {
         self.0.endpoints.allows_origin(origin)
     }
 
@@ -229,7 +229,11 @@ impl ClientPort {
     }
 
     /// Dispatches a gRPC request, which may come from the JSON gateway, to its service.
-    pub fn call(&self, mut request: Request<Source>, remote: &Arc<Remote>) -> ResponseFuture {
+    pub(crate) fn call(
+        &self,
+        mut request: Request<Source>,
+        remote: &Arc<Remote>,
+    ) -> ResponseFuture {
         let services = &self.0;
         let is_auth = service_of(request.uri().path()) == Some(AUTH);
         if is_auth || remote.certificate.is_some() {
@@ -357,7 +361,7 @@ impl ClientServices {
 
 impl MetricsPort {
     /// Creates a handler that shares the HTTP endpoints of `port`.
-    pub fn new(port: &ClientPort) -> Self {
+    pub(crate) fn new(port: &ClientPort) -> Self {
         Self(Arc::clone(&port.0))
     }
 }
@@ -412,7 +416,7 @@ impl Future for ResponseFuture {
 
 impl PeerPort {
     /// Creates the handler. It rejects handshakes until `acceptor` is set.
-    pub fn new(
+    pub(crate) fn new(
         member: &Arc<Member>,
         peers: Arc<Peers>,
         acceptor: OnceJoined,

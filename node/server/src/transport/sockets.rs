@@ -12,13 +12,13 @@ use crate::error::{Classify, Error, ErrorKind};
 
 /// The runtimes that serve connections. Peer traffic has its own single-threaded runtime: its
 /// messages are sequential, so multiple threads would only wake each other for every message.
-pub struct Runtimes {
+pub(crate) struct Runtimes {
     pub clients: Runtime,
     pub peers: Runtime,
 }
 
 /// The bound client, metrics and peer ports.
-pub struct Ports {
+pub(crate) struct Ports {
     pub clients: Port,
     pub metrics: Port,
     pub peers: Port,
@@ -26,7 +26,7 @@ pub struct Ports {
 
 impl Ports {
     /// Binds each port in the runtime that will serve it.
-    pub fn bind(
+    pub(crate) fn bind(
         config: &Config,
         runtimes: &Runtimes,
         peer_listener: Option<TcpListener>,
@@ -53,7 +53,7 @@ impl Ports {
     }
 
     /// Replaces port 0 in the URLs that the member advertises.
-    pub fn assign_free_ports(&self, config: &mut Config) {
+    pub(crate) fn assign_free_ports(&self, config: &mut Config) {
         let listed = config.founders.get_mut(&config.listed_as).into_iter().flatten();
         let peers = config.advertise_peer.iter_mut().chain(listed).map(|url| (url, &self.peers));
         let clients = config.advertise_client.iter_mut().map(|url| (url, &self.clients));
@@ -64,7 +64,7 @@ impl Ports {
         }
     }
 
-    pub fn addresses(&self, config: &Config) -> Addresses {
+    pub(crate) fn addresses(&self, config: &Config) -> Addresses {
         Addresses {
             client_urls: url_strings(&config.advertise_client),
             clients: self.clients.addresses(),
@@ -76,7 +76,7 @@ impl Ports {
 
 /// Where a member can be reached.
 #[derive(Debug)]
-pub struct Addresses {
+pub(crate) struct Addresses {
     pub client_urls: Vec<String>,
     pub clients: Vec<SocketAddr>,
     pub peers: Vec<SocketAddr>,

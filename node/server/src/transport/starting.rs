@@ -48,7 +48,7 @@ const MAX_HASHED_BYTES: usize = 64 << 10;
 
 /// The kind of traffic that a port serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PortKind {
+pub(crate) enum PortKind {
     Clients,
     /// Metrics and health endpoints only.
     Metrics,
@@ -57,7 +57,7 @@ pub enum PortKind {
 
 /// The request handler of a member that is not ready to serve.
 #[derive(Clone)]
-pub struct StartingPort(Arc<State>);
+pub(crate) struct StartingPort(Arc<State>);
 
 struct State {
     waiting: Arc<Waiting>,
@@ -69,7 +69,7 @@ struct State {
 
 impl StartingPort {
     /// Creates a handler that reports what startup is waiting for.
-    pub fn new(waiting: Arc<Waiting>, kind: PortKind, origins: &[String]) -> Self {
+    pub(crate) fn new(waiting: Arc<Waiting>, kind: PortKind, origins: &[String]) -> Self {
         let (origins, calls) = (origins.to_vec(), Mutex::default());
         Self(Arc::new(State { waiting, kind, origins, calls }))
     }

@@ -21,7 +21,7 @@ const DAY: std::ffi::c_long = 24 * 60 * 60;
 
 /// Keys by name. They are never freed.
 #[derive(Default)]
-pub struct Keys(BTreeMap<String, *mut EVP_PKEY>);
+pub(crate) struct Keys(BTreeMap<String, *mut EVP_PKEY>);
 
 impl Keys {
     fn get(&mut self, name: &str) -> *mut EVP_PKEY {
@@ -29,7 +29,7 @@ impl Keys {
     }
 
     /// Returns a private key in PEM.
-    pub fn pem(&mut self, name: &str) -> String {
+    pub(crate) fn pem(&mut self, name: &str) -> String {
         let key = self.get(name);
         // SAFETY: both objects are live, and the null arguments mean "no encryption".
         pem(|out| unsafe {
@@ -38,14 +38,14 @@ impl Keys {
     }
 
     /// Returns a public key in PEM.
-    pub fn public_pem(&mut self, name: &str) -> String {
+    pub(crate) fn public_pem(&mut self, name: &str) -> String {
         let key = self.get(name);
         // SAFETY: both objects are live.
         pem(|out| unsafe { PEM_write_bio_PUBKEY(out, key) })
     }
 
     /// Returns a certificate in PEM. `words` must have `cn`, `key`, `issuer` and `signer`.
-    pub fn issue(&mut self, words: &BTreeMap<&str, String>) -> String {
+    pub(crate) fn issue(&mut self, words: &BTreeMap<&str, String>) -> String {
         let (key, signer) = (self.get(&words["key"]), self.get(&words["signer"]));
         let has = |word| words.contains_key(word);
         let text = |text: &str| CString::new(text).unwrap();

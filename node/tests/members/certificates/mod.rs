@@ -1,7 +1,7 @@
 //! The certificate chains of `shapes.txt`, presented to every TLS endpoint and to etcd.
 
-pub mod issue;
-pub mod table;
+pub(crate) mod issue;
+pub(crate) mod table;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

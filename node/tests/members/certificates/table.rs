@@ -12,7 +12,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::issue::Keys;
 
-pub static SHAPES: LazyLock<Vec<Shape>> = LazyLock::new(|| {
+pub(crate) static SHAPES: LazyLock<Vec<Shape>> = LazyLock::new(|| {
     let mut keys = Keys::default();
     let lines = include_str!("shapes.txt").lines();
     let rows = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -21,7 +21,7 @@ pub static SHAPES: LazyLock<Vec<Shape>> = LazyLock::new(|| {
 
 /// A row of the table. Certificates and the key are in PEM.
 #[derive(Clone, Default)]
-pub struct Shape {
+pub(crate) struct Shape {
     pub name: String,
     pub result: String,
     pub reason: String,
@@ -32,7 +32,7 @@ pub struct Shape {
 
 impl Shape {
     /// Subjects include `number`, so that all rows can share one CA file.
-    pub fn new(keys: &mut Keys, number: usize, row: &str) -> Self {
+    pub(crate) fn new(keys: &mut Keys, number: usize, row: &str) -> Self {
         let [result, name, chain] = row.split(" | ").collect::<Vec<_>>().try_into().unwrap();
         let (result, reason) = result.split_once(' ').unwrap_or((result, ""));
         assert!(["valid", "invalid", "client", "server", "weak"].contains(&result), "{row}");
@@ -70,12 +70,12 @@ impl Shape {
         shape
     }
 
-    pub fn named(name: &str) -> &'static Self {
+    pub(crate) fn named(name: &str) -> &'static Self {
         SHAPES.iter().find(|shape| shape.name == name).unwrap()
     }
 
     /// Presents the chain without checking it.
-    pub fn resolver(&self) -> Arc<SingleCertAndKey> {
+    pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {
         let chain = CertificateDer::pem_slice_iter(self.chain.as_bytes()).map(Result::unwrap);
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).unwrap();
         Arc::new(CertifiedKey::new(chain.collect(), any_supported_type(&key).unwrap()).into())
@@ -83,7 +83,7 @@ impl Shape {
 }
 
 /// The files of one chain, and a CA file.
-pub struct Files {
+pub(crate) struct Files {
     pub ca: String,
     pub cert: String,
     pub key: String,
@@ -91,7 +91,7 @@ pub struct Files {
 }
 
 impl Files {
-    pub fn new(own: &Shape, trusted: &[Shape]) -> Self {
+    pub(crate) fn new(own: &Shape, trusted: &[Shape]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let trusted = trusted.iter().map(|shape| shape.trusted.as_str()).collect();
         let write = |(name, text): (&str, &String)| {
@@ -105,7 +105,7 @@ impl Files {
     }
 
     /// The mTLS flags of a port. `prefix` is empty or `peer-`.
-    pub fn flags(&self, prefix: &str) -> [String; 3] {
+    pub(crate) fn flags(&self, prefix: &str) -> [String; 3] {
         [("cert", &self.cert), ("key", &self.key), ("trusted-ca", &self.ca)]
             .map(|(name, path)| format!("--{prefix}{name}-file={path}"))
     }

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use super::{Client, SOON, Server};
 
 /// Starts all members, then waits until each of them serves.
-pub fn start_all(members: &mut [Server]) {
+pub(crate) fn start_all(members: &mut [Server]) {
     members.iter_mut().for_each(Server::start);
     members.iter().for_each(Server::wait_ready);
 }
 
 /// Starts three members with these flags, and waits until they are ready.
-pub fn started(flags: &[&str]) -> Vec<Server> {
+pub(crate) fn started(flags: &[&str]) -> Vec<Server> {
     let members = Server::cluster(3).into_iter();
     let with = |member| flags.iter().fold(member, |member: Server, flag| member.with(flag));
     let mut members: Vec<Server> = members.map(with).collect();
@@ -20,7 +20,7 @@ pub fn started(flags: &[&str]) -> Vec<Server> {
 }
 
 /// Waits for a leader among the running members, and returns its index.
-pub async fn leader(members: &[Server]) -> usize {
+pub(crate) async fn leader(members: &[Server]) -> usize {
     let begin = Instant::now();
     loop {
         for (n, member) in members.iter().enumerate().filter(|(_, member)| member.is_running()) {
@@ -35,7 +35,7 @@ pub async fn leader(members: &[Server]) -> usize {
 }
 
 /// Waits until a member has no leader.
-pub async fn wait_leaderless(client: &Client) {
+pub(crate) async fn wait_leaderless(client: &Client) {
     let begin = Instant::now();
     while client.status().await.unwrap().leader != 0 {
         assert!(begin.elapsed() < SOON, "it still believes in a leader");
@@ -44,7 +44,7 @@ pub async fn wait_leaderless(client: &Client) {
 }
 
 /// Waits until all members have the same applied index, and asserts that their keyspaces are equal.
-pub async fn assert_equal(members: &[Server]) {
+pub(crate) async fn assert_equal(members: &[Server]) {
     let begin = Instant::now();
     let mut clients = Vec::new();
     for member in members {
@@ -70,7 +70,7 @@ pub async fn assert_equal(members: &[Server]) {
 }
 
 /// Retries a put until it succeeds, as a script would during an election.
-pub async fn put_with_retry(client: &Client, key: &str, value: &str) {
+pub(crate) async fn put_with_retry(client: &Client, key: &str, value: &str) {
     let begin = Instant::now();
     while let Err(status) = client.put(key, value).await {
         assert!(begin.elapsed() < SOON, "{status}");

@@ -18,7 +18,7 @@ const NXDOMAIN: u16 = 3;
 type Zone = Vec<(String, Vec<(String, u16)>)>;
 
 /// The running server.
-pub struct Dns {
+pub(crate) struct Dns {
     /// The listen address.
     pub address: String,
     state: Arc<State>,
@@ -36,7 +36,7 @@ struct State {
 
 impl Dns {
     /// Starts a server without records.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
         let address = socket.local_addr().unwrap().to_string();
@@ -47,29 +47,29 @@ impl Dns {
     }
 
     /// Sets the records of one service.
-    pub fn set(&self, service: &str, targets: &[(&str, u16)]) {
+    pub(crate) fn set(&self, service: &str, targets: &[(&str, u16)]) {
         let targets = targets.iter().map(|(host, port)| ((*host).to_owned(), *port)).collect();
         self.forget(service);
         self.state.zone.lock().unwrap().push((service.to_owned(), targets));
     }
 
     /// Removes the records of a service.
-    pub fn forget(&self, service: &str) {
+    pub(crate) fn forget(&self, service: &str) {
         self.state.zone.lock().unwrap().retain(|(name, _)| name != service);
     }
 
     /// Makes unknown names return SERVFAIL instead of NXDOMAIN.
-    pub fn fail(&self) {
+    pub(crate) fn fail(&self) {
         self.state.fails.store(true, Ordering::Relaxed);
     }
 
     /// Stops responding to queries.
-    pub fn fall_silent(&self) {
+    pub(crate) fn fall_silent(&self) {
         self.state.is_silent.store(true, Ordering::Relaxed);
     }
 
     /// Returns the number of queries received.
-    pub fn query_count(&self) -> usize {
+    pub(crate) fn query_count(&self) -> usize {
         self.state.queries.load(Ordering::Relaxed)
     }
 }

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use super::ports::free_port;
 
 /// A short interval for progress notifications. Both servers accept this flag.
-pub const FAST_PROGRESS: &str = "--experimental-watch-progress-notify-interval=500ms";
+pub(crate) const FAST_PROGRESS: &str = "--experimental-watch-progress-notify-interval=500ms";
 
 /// A storage quota small enough for a test to fill. Both servers accept this flag.
-pub const QUOTA: &str = "--quota-backend-bytes=16777216";
+pub(crate) const QUOTA: &str = "--quota-backend-bytes=16777216";
 
 /// A running single-member etcd.
-pub struct Etcd {
+pub(crate) struct Etcd {
     process: Child,
     /// The client address, without a scheme.
     pub endpoint: String,
@@ -26,17 +26,17 @@ pub struct Etcd {
 
 impl Etcd {
     /// Starts etcd, or returns `None` if it is not installed. See [`is_installed`].
-    pub fn start(test: &str) -> Option<Self> {
+    pub(crate) fn start(test: &str) -> Option<Self> {
         Self::start_with(test, &[])
     }
 
     /// Like `start`, with extra flags.
-    pub fn start_with(test: &str, flags: &[&str]) -> Option<Self> {
+    pub(crate) fn start_with(test: &str, flags: &[&str]) -> Option<Self> {
         is_installed(test).then(|| Self::run_with(flags))
     }
 
     /// Starts etcd, and waits until it is ready.
-    pub fn run() -> Self {
+    pub(crate) fn run() -> Self {
         Self::run_with(&[])
     }
 
@@ -90,7 +90,7 @@ impl Drop for Etcd {
 }
 
 /// The binaries of an etcd release.
-pub struct Release {
+pub(crate) struct Release {
     pub server: String,
     pub client: String,
     /// The tool that restores backups: etcdutl, or etcdctl in 3.4.
@@ -99,14 +99,14 @@ pub struct Release {
 
 impl Release {
     /// Returns the installed etcd, which is 3.4 on Debian. See [`is_installed`].
-    pub fn installed(test: &str) -> Option<Self> {
+    pub(crate) fn installed(test: &str) -> Option<Self> {
         let [server, client, tool] = ["etcd", "etcdctl", "etcdctl"].map(str::to_owned);
         is_installed(test).then_some(Self { server, client, tool })
     }
 
     /// Returns etcd 3.5 from the directory in `GENUINE_ETCD_35`, or `None` if that or the installed
     /// etcd is missing.
-    pub fn three_five(test: &str) -> Option<Self> {
+    pub(crate) fn three_five(test: &str) -> Option<Self> {
         let directory = env::var("GENUINE_ETCD_35");
         let directory = directory.unwrap_or_else(|_| "$GENUINE_ETCD_35".to_owned());
         let [server, client, tool] =
@@ -119,12 +119,12 @@ impl Release {
 
 /// Returns whether etcd and etcdctl can be run. If not, prints that `test` is skipped, or fails it
 /// if they are required.
-pub fn is_installed(test: &str) -> bool {
+pub(crate) fn is_installed(test: &str) -> bool {
     can_run(test, &[["etcd", "--version"], ["etcdctl", "version"]])
 }
 
 /// Like `is_installed`, for other commands, each with a harmless argument.
-pub fn can_run(test: &str, programs: &[[&str; 2]]) -> bool {
+pub(crate) fn can_run(test: &str, programs: &[[&str; 2]]) -> bool {
     let run = |[program, argument]: &[&str; 2]| {
         let result = Command::new(program).arg(argument).output();
         result.err().map(|reason| format!("{program} cannot be run: {reason}"))
@@ -143,6 +143,6 @@ pub fn can_run(test: &str, programs: &[[&str; 2]]) -> bool {
 }
 
 /// Returns a loopback address with a free port.
-pub fn free_address() -> String {
+pub(crate) fn free_address() -> String {
     format!("127.0.0.1:{}", free_port())
 }

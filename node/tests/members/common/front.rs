@@ -10,7 +10,7 @@ use super::etcd::free_address;
 use super::{quorate, wait};
 
 /// A proxy process, which is killed on drop.
-pub struct ProxyProcess {
+pub(crate) struct ProxyProcess {
     /// The listen address.
     pub address: String,
     process: Child,
@@ -19,12 +19,12 @@ pub struct ProxyProcess {
 
 impl ProxyProcess {
     /// Starts Quorate's `gateway` or `grpc-proxy` for these members.
-    pub fn start(subcommand: &str, members: &[&str], flags: &[&str]) -> Self {
+    pub(crate) fn start(subcommand: &str, members: &[&str], flags: &[&str]) -> Self {
         Self::start_with(quorate(), subcommand, members, flags)
     }
 
     /// Starts etcd's `gateway` or `grpc-proxy`.
-    pub fn start_etcd(subcommand: &str, members: &[&str], flags: &[&str]) -> Self {
+    pub(crate) fn start_etcd(subcommand: &str, members: &[&str], flags: &[&str]) -> Self {
         Self::start_with(Command::new("etcd"), subcommand, members, flags)
     }
 
@@ -45,7 +45,7 @@ impl ProxyProcess {
     }
 
     /// Runs any command, and waits until it listens on `address`.
-    pub fn run(mut command: Command, address: String) -> Self {
+    pub(crate) fn run(mut command: Command, address: String) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let log = File::create(directory.path().join("log")).unwrap();
         command.current_dir(directory.path()).stdout(Stdio::null()).stderr(log);
@@ -54,18 +54,18 @@ impl ProxyProcess {
         front
     }
 
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Returns the proxy's log output.
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         super::log_threads::settle(&self.process);
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
     /// Sends SIGTERM, and asserts a clean exit.
-    pub fn stop(mut self) {
+    pub(crate) fn stop(mut self) {
         super::send_signal(&self.process, "TERM");
         assert!(self.process.wait().unwrap().success(), "{}", self.log());
     }

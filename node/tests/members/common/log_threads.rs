@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Child;
 
 /// Waits briefly until the threads that write the log output of `process` sleep. Needs `/proc`.
-pub fn settle(process: &Child) {
+pub(crate) fn settle(process: &Child) {
     let threads = fs::read_dir(format!("/proc/{}/task", process.id())).into_iter().flatten();
     for stat in threads.flatten().map(|thread| thread.path().join("stat")) {
         let is_busy = |text: String| text.contains("(log) R") || text.contains("(log) D");

@@ -1,21 +1,21 @@
 //! Runs the built binary as real processes, on free loopback ports and in temporary directories.
 
-pub mod cluster;
-pub mod dns;
-pub mod etcd;
-pub mod front;
-pub mod lease;
+pub(crate) mod cluster;
+pub(crate) mod dns;
+pub(crate) mod etcd;
+pub(crate) mod front;
+pub(crate) mod lease;
 mod log_threads;
-pub mod ports;
-pub mod proxy;
-pub mod python;
-pub mod raw;
-pub mod secured;
-pub mod session;
-pub mod terminal;
-pub mod tls;
-pub mod watch;
-pub mod writers;
+pub(crate) mod ports;
+pub(crate) mod proxy;
+pub(crate) mod python;
+pub(crate) mod raw;
+pub(crate) mod secured;
+pub(crate) mod session;
+pub(crate) mod terminal;
+pub(crate) mod tls;
+pub(crate) mod watch;
+pub(crate) mod writers;
 
 use std::collections::BTreeMap;
 use std::env;
@@ -42,13 +42,13 @@ use etcdserverpb::lease_client::LeaseClient;
 use etcdserverpb::maintenance_client::MaintenanceClient;
 use ports::free_port;
 
-pub use quorate_common::grpc::stubs::etcdserverpb;
+pub(crate) use quorate_common::grpc::stubs::etcdserverpb;
 
 /// The timeout for anything that should happen promptly. Test machines are slow and shared.
-pub const SOON: Duration = Duration::from_secs(30);
+pub(crate) const SOON: Duration = Duration::from_secs(30);
 
 /// One member: its flags, its directory, and its process while it runs.
-pub struct Server {
+pub(crate) struct Server {
     pub client_url: String,
     pub peer_url: String,
     pub data: PathBuf,
@@ -66,17 +66,17 @@ pub struct Server {
 
 impl Server {
     /// Configures a single-member cluster, without starting it.
-    pub fn single() -> Self {
+    pub(crate) fn single() -> Self {
         Self::cluster(1).remove(0)
     }
 
     /// Configures the members of a cluster, without starting them.
-    pub fn cluster(size: usize) -> Vec<Self> {
+    pub(crate) fn cluster(size: usize) -> Vec<Self> {
         Self::cluster_by(size, str::to_owned)
     }
 
     /// Like `cluster`, with a function that maps each listen peer URL to the advertised one.
-    pub fn cluster_by(size: usize, advertise: impl Fn(&str) -> String) -> Vec<Self> {
+    pub(crate) fn cluster_by(size: usize, advertise: impl Fn(&str) -> String) -> Vec<Self> {
         let ports: Vec<u16> = (0..2 * size).map(|_| free_port()).collect();
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let peers: Vec<String> = ports[..size].iter().map(url).collect();
@@ -92,7 +92,7 @@ impl Server {
 
     /// Configures a member that joins a running cluster. `add` must add its peer URL to the
     /// cluster, and return the value of `--initial-cluster`.
-    pub fn joining(name: &str, add: impl FnOnce(&str) -> String) -> Self {
+    pub(crate) fn joining(name: &str, add: impl FnOnce(&str) -> String) -> Self {
         let [peer, client] =
             [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
         let initial_cluster = add(&peer);
@@ -134,52 +134,52 @@ impl Server {
     }
 
     /// Adds a flag.
-    pub fn with(mut self, flag: &str) -> Self {
+    pub(crate) fn with(mut self, flag: &str) -> Self {
         self.flags.push(flag.to_owned());
         self
     }
 
     /// Replaces the flag of the same name.
-    pub fn with_instead(mut self, flag: &str) -> Self {
+    pub(crate) fn with_instead(mut self, flag: &str) -> Self {
         let (name, _) = flag.split_once('=').unwrap();
         self.flags.retain(|other| other.split_once('=').is_none_or(|(other, _)| other != name));
         self.with(flag)
     }
 
     /// Removes a flag by name.
-    pub fn without(mut self, name: &str) -> Self {
+    pub(crate) fn without(mut self, name: &str) -> Self {
         self.flags.retain(|flag| flag.split('=').next() != Some(name));
         self
     }
 
     /// Switches to the installed etcd, with the same flags.
-    pub fn into_etcd(self) -> Self {
+    pub(crate) fn into_etcd(self) -> Self {
         self.into_program("etcd")
     }
 
     /// Switches to the etcd binary at this path.
-    pub fn into_program(mut self, etcd: &str) -> Self {
+    pub(crate) fn into_program(mut self, etcd: &str) -> Self {
         self.flags.retain(|flag| flag != "--log-format=text");
         etcd.clone_into(&mut self.program);
         self
     }
 
     /// Makes later starts run our binary, with more flags and an empty log.
-    pub fn become_quorate(&mut self, flags: &[&str]) {
+    pub(crate) fn become_quorate(&mut self, flags: &[&str]) {
         env!("CARGO_BIN_EXE_quorate").clone_into(&mut self.program);
         self.flags.extend(flags.iter().chain(&["--log-format=text"]).map(|it| (*it).to_owned()));
         fs::remove_file(&self.log).ok();
     }
 
     /// Returns a Quorate command with this member's flags, even if the member runs etcd.
-    pub fn quorate_command(&self) -> Command {
+    pub(crate) fn quorate_command(&self) -> Command {
         let mut command = quorate();
         command.args(&self.flags);
         command
     }
 
     /// Returns the flags that `snapshot restore` also needs.
-    pub fn bootstrap_flags(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn bootstrap_flags(&self) -> impl Iterator<Item = &str> {
         let names =
             ["--name=", "--data-dir=", "--initial-cluster=", "--initial-advertise-peer-urls="];
         let is_bootstrap = move |flag: &&String| names.iter().any(|name| flag.starts_with(name));
@@ -187,18 +187,18 @@ impl Server {
     }
 
     /// Sets the limit of open files.
-    pub fn with_file_limit(mut self, files: u32) -> Self {
+    pub(crate) fn with_file_limit(mut self, files: u32) -> Self {
         self.file_limit = Some(files);
         self
     }
 
     /// Starts the process. It may not be ready yet.
-    pub fn start(&mut self) {
+    pub(crate) fn start(&mut self) {
         self.start_with(&mut self.command());
     }
 
     /// Starts the process from a modified [`Self::command`].
-    pub fn start_with(&mut self, command: &mut Command) {
+    pub(crate) fn start_with(&mut self, command: &mut Command) {
         assert!(self.process.is_none(), "already running");
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log).unwrap();
         self.log_start = log.metadata().unwrap().len().try_into().unwrap();
@@ -206,7 +206,7 @@ impl Server {
     }
 
     /// Returns the command that starts the member.
-    pub fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let Some(files) = self.file_limit else {
             let mut command = Command::new(&self.program);
             command
@@ -222,41 +222,41 @@ impl Server {
     }
 
     /// Waits until the member's latest process logs that it is ready.
-    pub fn wait_ready(&self) {
+    pub(crate) fn wait_ready(&self) {
         let line = || self.log().get(self.log_start..)?.find("ready to serve client requests");
         wait("the server to be ready", line);
     }
 
     /// Starts the member with an empty log, and waits until it is ready.
-    pub fn run(&mut self) {
+    pub(crate) fn run(&mut self) {
         self.run_command(self.command());
     }
 
     /// Like `run`, with a command that wraps [`Self::command`].
-    pub fn run_command(&mut self, mut command: Command) {
+    pub(crate) fn run_command(&mut self, mut command: Command) {
         fs::remove_file(&self.log).ok();
         self.start_with(&mut command);
         self.wait_ready();
     }
 
     /// Returns the member's log output.
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         self.process.iter().for_each(log_threads::settle);
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
     /// Returns the peak resident memory in MiB.
-    pub fn peak_memory(&self) -> u64 {
+    pub(crate) fn peak_memory(&self) -> u64 {
         self.memory("status", "VmHWM:")
     }
 
     /// Returns the anonymous resident memory in MiB, which excludes the binary.
-    pub fn own_memory(&self) -> u64 {
+    pub(crate) fn own_memory(&self) -> u64 {
         self.memory("status", "RssAnon:")
     }
 
     /// Returns the anonymous memory in huge pages, in MiB.
-    pub fn huge_memory(&self) -> u64 {
+    pub(crate) fn huge_memory(&self) -> u64 {
         self.memory("smaps_rollup", "AnonHugePages:")
     }
 
@@ -268,60 +268,60 @@ impl Server {
     }
 
     /// `kill -9`.
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         let mut process = self.process.take().expect("it does not run");
         process.kill().unwrap();
         process.wait().unwrap();
     }
 
     /// Sends a signal, and waits for the process to exit.
-    pub fn stop(&mut self, signal: &str) -> ExitStatus {
+    pub(crate) fn stop(&mut self, signal: &str) -> ExitStatus {
         self.signal(signal);
         self.process.take().expect("it does not run").wait().unwrap()
     }
 
     #[cfg(target_os = "linux")]
-    pub fn pid(&self) -> Pid {
+    pub(crate) fn pid(&self) -> Pid {
         Pid::from_child(self.process.as_ref().expect("it does not run"))
     }
 
-    pub fn signal(&self, signal: &str) {
+    pub(crate) fn signal(&self, signal: &str) {
         send_signal(self.process.as_ref().expect("it does not run"), signal);
     }
 
     /// Runs a member that must fail to start, and returns its exit code and output.
-    pub fn run_expecting_failure(&self) -> (Option<i32>, String) {
+    pub(crate) fn run_expecting_failure(&self) -> (Option<i32>, String) {
         run_to_exit(self.command())
     }
 
     /// Waits for the process to exit on its own.
-    pub fn wait_for_exit(&mut self) -> ExitStatus {
+    pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
         let process = self.process.as_mut().expect("it does not run");
         let ended = wait("the end of a member", || process.try_wait().unwrap());
         self.process = None;
         ended
     }
 
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
-    pub async fn client(&self) -> Client {
+    pub(crate) async fn client(&self) -> Client {
         Client::connect(&self.client_url).await
     }
 
     /// Sends an HTTP GET, and returns the status and body.
-    pub fn get(&self, path: &str) -> (u16, String) {
+    pub(crate) fn get(&self, path: &str) -> (u16, String) {
         http_get(&self.client_url, path)
     }
 
     /// Like `get`, but returns connection errors.
-    pub fn try_get(&self, path: &str) -> io::Result<(u16, String)> {
+    pub(crate) fn try_get(&self, path: &str) -> io::Result<(u16, String)> {
         try_http_get(&self.client_url, path)
     }
 
     /// Sends an HTTP POST, and returns the status and body.
-    pub fn post(&self, path: &str, body: &str) -> (u16, String) {
+    pub(crate) fn post(&self, path: &str, body: &str) -> (u16, String) {
         http_post(&self.client_url, path, body)
     }
 }
@@ -339,14 +339,14 @@ impl Drop for Server {
 }
 
 /// Returns a command for the binary, with an empty environment.
-pub fn quorate() -> Command {
+pub(crate) fn quorate() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.env_clear();
     command
 }
 
 /// Sends the signal that `kill -s` calls `name`.
-pub fn send_signal(process: &Child, name: &str) {
+pub(crate) fn send_signal(process: &Child, name: &str) {
     let signal = match name {
         "CONT" => Signal::CONT,
         "INT" => Signal::INT,
@@ -359,7 +359,7 @@ pub fn send_signal(process: &Child, name: &str) {
 }
 
 /// Returns the size, modification time and status change time of `path` and everything below it.
-pub fn metadata_tree(path: &Path) -> BTreeMap<PathBuf, (u64, [i64; 4])> {
+pub(crate) fn metadata_tree(path: &Path) -> BTreeMap<PathBuf, (u64, [i64; 4])> {
     let data = path.symlink_metadata().unwrap();
     let times = [data.mtime(), data.mtime_nsec(), data.ctime(), data.ctime_nsec()];
     let mut tree = BTreeMap::from([(path.to_owned(), (data.size(), times))]);
@@ -370,19 +370,23 @@ pub fn metadata_tree(path: &Path) -> BTreeMap<PathBuf, (u64, [i64; 4])> {
 }
 
 /// Runs a command, and returns its exit code and its stdout followed by stderr.
-pub fn run_to_exit(mut command: Command) -> (Option<i32>, String) {
+pub(crate) fn run_to_exit(mut command: Command) -> (Option<i32>, String) {
     let output = command.output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Polls until the closure returns a value. Panics after `SOON`.
-pub fn wait<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn wait<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
     wait_within(SOON, what, poll)
 }
 
 /// Like `wait`, with a custom timeout.
-pub fn wait_within<T>(limit: Duration, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn wait_within<T>(
+    limit: Duration,
+    what: &str,
+    mut poll: impl FnMut() -> Option<T>,
+) -> T {
     let begin = Instant::now();
     loop {
         if let Some(response) = poll() {
@@ -397,7 +401,7 @@ pub fn wait_within<T>(limit: Duration, what: &str, mut poll: impl FnMut() -> Opt
 }
 
 /// Returns a hash of each file under `root`. Hashes keep assertion failures short.
-pub fn files(root: &Path) -> BTreeMap<PathBuf, u64> {
+pub(crate) fn files(root: &Path) -> BTreeMap<PathBuf, u64> {
     let mut found = BTreeMap::new();
     let mut open = vec![root.to_owned()];
     while let Some(directory) = open.pop() {
@@ -417,27 +421,27 @@ pub fn files(root: &Path) -> BTreeMap<PathBuf, u64> {
 }
 
 /// Sends a GET with HTTP/1.0, so that the response is not chunked.
-pub fn http_get(url: &str, path: &str) -> (u16, String) {
+pub(crate) fn http_get(url: &str, path: &str) -> (u16, String) {
     try_http_get(url, path).unwrap()
 }
 
 /// Like `http_get`, but returns connection errors.
-pub fn try_http_get(url: &str, path: &str) -> io::Result<(u16, String)> {
+pub(crate) fn try_http_get(url: &str, path: &str) -> io::Result<(u16, String)> {
     send_http(url, &format!("GET {path}"), "", "")
 }
 
 /// Sends a POST, and returns the status and body.
-pub fn http_post(url: &str, path: &str, body: &str) -> (u16, String) {
+pub(crate) fn http_post(url: &str, path: &str, body: &str) -> (u16, String) {
     http_post_with(url, path, "", body)
 }
 
 /// Like `http_post`, with an extra header as `name: value`.
-pub fn http_post_with(url: &str, path: &str, header: &str, body: &str) -> (u16, String) {
+pub(crate) fn http_post_with(url: &str, path: &str, header: &str, body: &str) -> (u16, String) {
     send_http(url, &format!("POST {path}"), header, body).unwrap()
 }
 
 /// Sends an HTTP/1.0 request, and returns the status and body.
-pub fn send_http(
+pub(crate) fn send_http(
     url: &str,
     method_and_path: &str,
     header: &str,
@@ -460,7 +464,7 @@ pub fn send_http(
 }
 
 /// Builds a request. With `needs_leader`, a member without a leader rejects it.
-pub fn request<Message>(message: Message, needs_leader: bool) -> Request<Message> {
+pub(crate) fn request<Message>(message: Message, needs_leader: bool) -> Request<Message> {
     let mut request = Request::new(message);
     if needs_leader {
         request.metadata_mut().insert("hasleader", "true".parse().unwrap());
@@ -470,7 +474,7 @@ pub fn request<Message>(message: Message, needs_leader: bool) -> Request<Message
 
 /// A client of one member.
 #[derive(Clone)]
-pub struct Client {
+pub(crate) struct Client {
     pub kv: KvClient<Channel>,
     pub lease: LeaseClient<Channel>,
     pub cluster: ClusterClient<Channel>,
@@ -478,7 +482,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub async fn connect(url: &str) -> Self {
+    pub(crate) async fn connect(url: &str) -> Self {
         let channel = Endpoint::from_shared(url.to_owned()).unwrap().connect_lazy();
         Self {
             kv: KvClient::new(channel.clone()).max_decoding_message_size(usize::MAX),
@@ -489,7 +493,7 @@ impl Client {
     }
 
     /// Puts a key, and returns the revision.
-    pub async fn put(&self, key: &str, value: &str) -> Result<i64, Status> {
+    pub(crate) async fn put(&self, key: &str, value: &str) -> Result<i64, Status> {
         let put = PutRequest {
             key: key.to_owned().into(),
             value: value.to_owned().into(),
@@ -500,18 +504,18 @@ impl Client {
     }
 
     /// Reads the value of a key.
-    pub async fn get(&self, key: &str) -> Result<Option<String>, Status> {
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<String>, Status> {
         let range = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
         let mut response = self.range(range).await?;
         Ok(response.kvs.pop().map(|kv| String::from_utf8(kv.value.to_vec()).unwrap()))
     }
 
-    pub async fn range(&self, range: RangeRequest) -> Result<RangeResponse, Status> {
+    pub(crate) async fn range(&self, range: RangeRequest) -> Result<RangeResponse, Status> {
         Ok(self.kv.clone().range(range).await?.into_inner())
     }
 
     /// Reads all key-values from this member's local store.
-    pub async fn all(&self) -> RangeResponse {
+    pub(crate) async fn all(&self) -> RangeResponse {
         let everything = vec![0u8];
         let range = RangeRequest {
             key: everything.clone().into(),
@@ -525,16 +529,18 @@ impl Client {
     }
 
     /// Deletes a key, and returns the number of keys deleted.
-    pub async fn delete(&self, key: &str) -> Result<i64, Status> {
+    pub(crate) async fn delete(&self, key: &str) -> Result<i64, Status> {
         let delete = DeleteRangeRequest { key: key.to_owned().into(), ..Default::default() };
         Ok(self.kv.clone().delete_range(delete).await?.into_inner().deleted)
     }
 
-    pub async fn status(&self) -> Result<StatusResponse, Status> {
+    pub(crate) async fn status(&self) -> Result<StatusResponse, Status> {
         Ok(self.maintenance.clone().status(StatusRequest {}).await?.into_inner())
     }
 
-    pub async fn members(&self) -> Result<Vec<quorate_core::api::etcdserverpb::Member>, Status> {
+    pub(crate) async fn members(
+        &self,
+    ) -> Result<Vec<quorate_core::api::etcdserverpb::Member>, Status> {
         let request = MemberListRequest { linearizable: true };
         Ok(self.cluster.clone().member_list(request).await?.into_inner().members)
     }

@@ -14,7 +14,7 @@ const PORTS: (u16, u16) = (10_000, 13_000);
 static TRIED: AtomicU32 = AtomicU32::new(0);
 
 /// Returns a port that is currently free. Each process starts at a different offset.
-pub fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     let (first, count) = PORTS;
     let offset = || {
         let tried = TRIED.fetch_add(1, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 /// Forwards connections until the test process exits.
-pub struct Proxy {
+pub(crate) struct Proxy {
     /// The listen address.
     pub address: String,
     connections: Arc<Mutex<Vec<TcpStream>>>,
@@ -13,12 +13,12 @@ pub struct Proxy {
 
 impl Proxy {
     /// Forwards to this address.
-    pub fn to(server: String) -> Self {
+    pub(crate) fn to(server: String) -> Self {
         Self::filtering(server, |_| ())
     }
 
     /// Passes the bytes of each read to `filter`, which may change or delay them.
-    pub fn filtering(server: String, filter: fn(&mut [u8])) -> Self {
+    pub(crate) fn filtering(server: String, filter: fn(&mut [u8])) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let connections = Arc::new(Mutex::new(Vec::new()));
@@ -42,7 +42,7 @@ impl Proxy {
 
     /// Starts an HTTP proxy that routes every host to `server`, and returns its address. It accepts
     /// `CONNECT`, and forwards other requests unchanged.
-    pub fn start_http_proxy(server: String) -> String {
+    pub(crate) fn start_http_proxy(server: String) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         std::thread::spawn(move || {
@@ -68,7 +68,7 @@ impl Proxy {
     }
 
     /// Closes all current connections.
-    pub fn disconnect_all(&self) {
+    pub(crate) fn disconnect_all(&self) {
         for connection in self.connections.lock().unwrap().drain(..) {
             connection.shutdown(Shutdown::Both).ok();
         }

@@ -9,20 +9,20 @@ use tempfile::TempDir;
 use super::run_to_exit;
 
 /// A virtual environment with the packages of a requirements file.
-pub struct Python {
+pub(crate) struct Python {
     packages: &'static str,
     environment: TempDir,
 }
 
 impl Python {
     /// Creates an environment with the `python3` in `PATH`.
-    pub fn with(packages: &'static str) -> Self {
+    pub(crate) fn with(packages: &'static str) -> Self {
         Self::create("python3", packages)
     }
 
     /// Creates an environment that all users can run. The `python3` in `PATH` may be in a home
     /// directory.
-    pub fn for_all_users(packages: &'static str) -> Self {
+    pub(crate) fn for_all_users(packages: &'static str) -> Self {
         let python = Self::create("/usr/bin/python3", packages);
         fs::set_permissions(python.environment.path(), Permissions::from_mode(0o755)).unwrap();
         python
@@ -41,12 +41,12 @@ impl Python {
     }
 
     /// Returns the path of an executable in the environment.
-    pub fn program(&self, name: &str) -> String {
+    pub(crate) fn program(&self, name: &str) -> String {
         self.environment.path().join("bin").join(name).display().to_string()
     }
 
     /// Runs Python with these arguments, and asserts that it succeeds.
-    pub fn run(&self, args: &[&str]) {
+    pub(crate) fn run(&self, args: &[&str]) {
         self.run_by(&self.program("python"), args);
     }
 

@@ -18,13 +18,13 @@ const PREFIX: usize = 5;
 /// the server does.
 const CONNECTION_WINDOW: u32 = 1 << 20;
 
-pub struct Connection {
+pub(crate) struct Connection {
     authority: String,
     requests: SendRequest<Bytes>,
 }
 
 /// One stream of a connection.
-pub struct Stream {
+pub(crate) struct Stream {
     outgoing: SendStream<Bytes>,
     response: Option<ResponseFuture>,
     incoming: Option<RecvStream>,
@@ -33,13 +33,13 @@ pub struct Stream {
 
 /// How a stream closed: with a gRPC status, or with an HTTP/2 error.
 #[derive(Debug)]
-pub enum End {
+pub(crate) enum End {
     Status(HeaderMap),
     Broken(h2::Error),
 }
 
 impl Connection {
-    pub async fn open(url: &str) -> Self {
+    pub(crate) async fn open(url: &str) -> Self {
         let authority = url.strip_prefix("http://").unwrap().to_owned();
         let socket = TcpStream::connect(&authority).await.unwrap();
         let mut client = h2::client::Builder::new();
@@ -50,12 +50,12 @@ impl Connection {
     }
 
     /// Calls `service/method`, or a whole path.
-    pub async fn stream(&mut self, path: &str) -> Stream {
+    pub(crate) async fn stream(&mut self, path: &str) -> Stream {
         self.stream_with(path, &[]).await
     }
 
     /// Like `stream`, with metadata.
-    pub async fn stream_with(&mut self, path: &str, metadata: &[(&str, &str)]) -> Stream {
+    pub(crate) async fn stream_with(&mut self, path: &str, metadata: &[(&str, &str)]) -> Stream {
         poll_fn(|context| self.requests.poll_ready(context)).await.unwrap();
         let package = if path.starts_with('/') { "" } else { "/etcdserverpb." };
         let uri = format!("http://{}{package}{path}", self.authority);
@@ -69,7 +69,7 @@ impl Connection {
 }
 
 impl Stream {
-    pub fn send(&mut self, message: &impl Message) {
+    pub(crate) fn send(&mut self, message: &impl Message) {
         let length = message.encoded_len();
         let mut frame = BytesMut::with_capacity(PREFIX + length);
         frame.put_u8(0);
@@ -79,18 +79,18 @@ impl Stream {
     }
 
     /// Sends bytes as a message that is marked as compressed.
-    pub fn send_compressed(&mut self, bytes: &[u8]) {
+    pub(crate) fn send_compressed(&mut self, bytes: &[u8]) {
         let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
         self.outgoing.send_data([&[1], &length[..], bytes].concat().into(), false).unwrap();
     }
 
     /// Half-closes the stream.
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         self.outgoing.send_data(Bytes::new(), true).unwrap();
     }
 
     /// Sends the beginning of a message of this length.
-    pub fn begin(&mut self, length: usize, part: &Bytes) {
+    pub(crate) fn begin(&mut self, length: usize, part: &Bytes) {
         let mut prefix = BytesMut::with_capacity(PREFIX);
         prefix.put_u8(0);
         prefix.put_u32(u32::try_from(length).unwrap());
@@ -99,17 +99,17 @@ impl Stream {
     }
 
     /// Continues the message of [`Self::begin`].
-    pub fn send_part(&mut self, part: &Bytes) {
+    pub(crate) fn send_part(&mut self, part: &Bytes) {
         self.outgoing.send_data(part.clone(), false).unwrap();
     }
 
     /// Waits for the next message.
-    pub async fn next<M: Message + Default>(&mut self) -> Result<M, End> {
+    pub(crate) async fn next<M: Message + Default>(&mut self) -> Result<M, End> {
         tokio::time::timeout(SOON, self.read()).await.expect("timed out waiting for a response")
     }
 
     /// Waits for the response headers, without reading a message.
-    pub async fn accepted(&mut self) -> Result<(), End> {
+    pub(crate) async fn accepted(&mut self) -> Result<(), End> {
         if let Some(response) = self.response.take() {
             let response = response.await.map_err(End::Broken)?;
             if response.headers().contains_key("grpc-status") {
@@ -121,7 +121,7 @@ impl Stream {
     }
 
     /// Waits for the first bytes of the next message.
-    pub async fn started(&mut self) -> Result<(), End> {
+    pub(crate) async fn started(&mut self) -> Result<(), End> {
         if !self.buffer.is_empty() {
             return Ok(());
         }
@@ -158,7 +158,7 @@ impl Stream {
 
 impl End {
     /// Returns the status message.
-    pub fn message(&self) -> String {
+    pub(crate) fn message(&self) -> String {
         match self {
             Self::Status(trailers) => {
                 let text = trailers.get("grpc-message").map(|text| text.to_str().unwrap());

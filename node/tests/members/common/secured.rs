@@ -12,7 +12,7 @@ use super::tls::{LOCAL, QUORATE, TestCa, members, secure};
 use super::{Server, etcd};
 
 /// The members, and the CA that issued all certificates.
-pub struct Secured {
+pub(crate) struct Secured {
     pub ca: TestCa,
     pub members: Vec<Server>,
     pub is_etcd: bool,
@@ -31,7 +31,7 @@ const SET_UP: [&str; 8] = [
 
 impl Secured {
     /// Starts a Quorate cluster and then, if it is installed, an etcd cluster.
-    pub fn each(test: &str) -> impl Iterator<Item = Self> {
+    pub(crate) fn each(test: &str) -> impl Iterator<Item = Self> {
         let servers = [false, true].into_iter();
         servers.filter(|is_etcd| !is_etcd || etcd::is_installed(test)).map(Self::start)
     }
@@ -61,7 +61,7 @@ impl Secured {
     }
 
     /// Returns a member's client URL.
-    pub fn url(&self, member: usize) -> String {
+    pub(crate) fn url(&self, member: usize) -> String {
         secure(&self.members[member].client_url)
     }
 }

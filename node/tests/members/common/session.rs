@@ -31,7 +31,7 @@ enum AnyServer {
 }
 
 /// A client command, a server, and the transcript so far.
-pub struct Session {
+pub(crate) struct Session {
     program: &'static [&'static str],
     server: AnyServer,
     /// The gRPC proxy in front of the server, if any.
@@ -40,17 +40,17 @@ pub struct Session {
 }
 
 /// Runs a session with both clients on both servers, and compares the transcripts step by step.
-pub fn compare(name: &str, session: fn(&mut Session)) {
+pub(crate) fn compare(name: &str, session: fn(&mut Session)) {
     compare_runs(name, &[&["etcdctl"], &QUORATE], &[false, true], false, session);
 }
 
 /// Like `compare`, with each server behind its own implementation of the gRPC proxy.
-pub fn compare_behind_proxies(name: &str, session: fn(&mut Session)) {
+pub(crate) fn compare_behind_proxies(name: &str, session: fn(&mut Session)) {
     compare_runs(name, &[&["etcdctl"], &QUORATE], &[false, true], true, session);
 }
 
 /// Like `compare` with only `quorate ctl`, for features that the installed etcdctl lacks.
-pub fn compare_servers(name: &str, session: fn(&mut Session)) {
+pub(crate) fn compare_servers(name: &str, session: fn(&mut Session)) {
     compare_runs(name, &[&QUORATE], &[false, true], false, session);
 }
 
@@ -114,7 +114,7 @@ impl Session {
     }
 
     /// Starts a session of `quorate ctl` on this etcd, without a comparison.
-    pub fn on(etcd: Etcd) -> Self {
+    pub(crate) fn on(etcd: Etcd) -> Self {
         let (program, server) = (&QUORATE, AnyServer::Etcd(etcd));
         Self { program, server, grpc_proxy: None, transcript: Vec::new() }
     }
@@ -130,55 +130,55 @@ impl Session {
     }
 
     /// Returns the number of recorded steps.
-    pub fn steps(&self) -> usize {
+    pub(crate) fn steps(&self) -> usize {
         self.transcript.len()
     }
 
     /// Returns the output of the last recorded step.
-    pub fn last(&self) -> &str {
+    pub(crate) fn last(&self) -> &str {
         &self.transcript.last().unwrap().1
     }
 
     /// Runs a command that must succeed, and returns its stdout without recording it.
-    pub fn query(&self, line: &str) -> String {
+    pub(crate) fn query(&self, line: &str) -> String {
         let output = self.command(line).stdin(Stdio::null()).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
     /// Returns whether a command succeeds, without recording it.
-    pub fn attempt(&self, line: &str, stdin: &str) -> bool {
+    pub(crate) fn attempt(&self, line: &str, stdin: &str) -> bool {
         let mut child = self.command(line).spawn().unwrap();
         child.stdin.take().unwrap().write_all(stdin.as_bytes()).ok();
         child.wait_with_output().unwrap().status.success()
     }
 
     /// Records the server's state as `etcdctl` prints it, whichever client the session uses.
-    pub fn state(&mut self, line: &str) {
+    pub(crate) fn state(&mut self, line: &str) {
         let program = std::mem::replace(&mut self.program, &["etcdctl"]);
         self.ctl(line);
         self.program = program;
     }
 
     /// Runs and records a command. Arguments are separated by spaces, and `''` is an empty one.
-    pub fn ctl(&mut self, line: &str) -> String {
+    pub(crate) fn ctl(&mut self, line: &str) -> String {
         self.typed(line, "")
     }
 
     /// Runs and records a command in every text format.
-    pub fn formats(&mut self, line: &str) {
+    pub(crate) fn formats(&mut self, line: &str) {
         for format in ["simple", "json", "fields", "table"] {
             self.ctl(&format!("{line} -w {format}"));
         }
     }
 
     /// Runs and records a command with the given stdin.
-    pub fn typed(&mut self, line: &str, stdin: &str) -> String {
+    pub(crate) fn typed(&mut self, line: &str, stdin: &str) -> String {
         self.with(line, &[], stdin)
     }
 
     /// Runs and records a command with environment variables and stdin.
-    pub fn with(&mut self, line: &str, variables: &[(&str, &str)], stdin: &str) -> String {
+    pub(crate) fn with(&mut self, line: &str, variables: &[(&str, &str)], stdin: &str) -> String {
         let mut command = self.command(line);
         let mut child = command.envs(variables.iter().copied()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(stdin.as_bytes()).ok();
@@ -190,18 +190,18 @@ impl Session {
     }
 
     /// Starts a long-running command.
-    pub fn start(&mut self, line: &str) -> Stream {
+    pub(crate) fn start(&mut self, line: &str) -> Stream {
         Stream::new(self.command(line).spawn().unwrap(), line)
     }
 
     /// Starts a long-running command that connects through `proxy`.
-    pub fn start_behind(&mut self, proxy: &Proxy, line: &str) -> Stream {
+    pub(crate) fn start_behind(&mut self, proxy: &Proxy, line: &str) -> Stream {
         let mut command = self.command(line);
         Stream::new(command.env("ETCDCTL_ENDPOINTS", &proxy.address).spawn().unwrap(), line)
     }
 
     /// Starts a long-running `etcdctl`, whichever client the session uses.
-    pub fn start_etcdctl(&mut self, line: &str) -> Stream {
+    pub(crate) fn start_etcdctl(&mut self, line: &str) -> Stream {
         let program = std::mem::replace(&mut self.program, &["etcdctl"]);
         let stream = self.start(line);
         self.program = program;
@@ -209,12 +209,12 @@ impl Session {
     }
 
     /// Starts a TCP proxy to the server, whose connections can be dropped.
-    pub fn proxy(&self) -> Proxy {
+    pub(crate) fn proxy(&self) -> Proxy {
         Proxy::to(self.endpoint().to_owned())
     }
 
     /// Waits for `lines` lines and a quiet period, then kills the command and records its output.
-    pub fn record_lines(&mut self, mut stream: Stream, lines: usize) {
+    pub(crate) fn record_lines(&mut self, mut stream: Stream, lines: usize) {
         stream.wait_lines(lines);
         std::thread::sleep(QUIET_PERIOD);
         stream.child.kill().unwrap();
@@ -222,7 +222,7 @@ impl Session {
     }
 
     /// Waits for the command to exit, and records its output.
-    pub fn record_exit(&mut self, mut stream: Stream) {
+    pub(crate) fn record_exit(&mut self, mut stream: Stream) {
         drop(stream.stdin.take());
         let status = stream.child.wait().unwrap();
         stream.output.extend(stream.lines.iter());
@@ -271,7 +271,7 @@ impl Session {
 }
 
 /// A running command whose output is read line by line. It is killed on drop.
-pub struct Stream {
+pub(crate) struct Stream {
     title: String,
     child: Child,
     stdin: Option<ChildStdin>,
@@ -281,7 +281,7 @@ pub struct Stream {
 
 impl Stream {
     /// Reads the stdout of `child`, which must be a pipe.
-    pub fn new(mut child: Child, line: &str) -> Self {
+    pub(crate) fn new(mut child: Child, line: &str) -> Self {
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = channel();
         std::thread::spawn(move || {
@@ -299,19 +299,19 @@ impl Stream {
     }
 
     /// Types a line.
-    pub fn type_line(&mut self, line: &str) {
+    pub(crate) fn type_line(&mut self, line: &str) {
         self.title.push_str(&format!(" < {line:?}"));
         let stdin = self.stdin.as_mut().unwrap();
         stdin.write_all(format!("{line}\n").as_bytes()).unwrap();
     }
 
     /// Sends a signal.
-    pub fn signal(&self, name: &str) {
+    pub(crate) fn signal(&self, name: &str) {
         super::send_signal(&self.child, name);
     }
 
     /// Waits for the command to exit, and returns its exit code and stderr, which must be a pipe.
-    pub fn wait_for_exit(&mut self) -> (Option<i32>, String) {
+    pub(crate) fn wait_for_exit(&mut self) -> (Option<i32>, String) {
         let status = self.child.wait().unwrap();
         let mut stderr = String::new();
         self.child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
@@ -319,14 +319,14 @@ impl Stream {
     }
 
     /// Returns the next `count` lines, including their newlines.
-    pub fn next_lines(&mut self, count: usize) -> Vec<String> {
+    pub(crate) fn next_lines(&mut self, count: usize) -> Vec<String> {
         let seen = self.output.len();
         self.wait_lines(seen + count);
         self.output[seen..].to_vec()
     }
 
     /// Returns the next line of a process that prints one every `interval`.
-    pub fn next_periodic_line(&mut self, interval: Duration) -> String {
+    pub(crate) fn next_periodic_line(&mut self, interval: Duration) -> String {
         let seen = self.output.len();
         self.output.extend(self.lines.recv_timeout(interval));
         self.wait_lines(seen + 1);
@@ -334,13 +334,13 @@ impl Stream {
     }
 
     /// Returns whether the command has printed nothing by the end of a quiet period.
-    pub fn is_silent(&mut self) -> bool {
+    pub(crate) fn is_silent(&mut self) -> bool {
         self.output.extend(self.lines.recv_timeout(QUIET_PERIOD));
         self.output.is_empty()
     }
 
     /// Waits until the command has printed `count` lines in total.
-    pub fn wait_lines(&mut self, count: usize) {
+    pub(crate) fn wait_lines(&mut self, count: usize) {
         let deadline = Instant::now() + SOON;
         while self.output.len() < count {
             let left = deadline.saturating_duration_since(Instant::now());

@@ -13,7 +13,7 @@ use rustix::termios::{LocalModes, tcgetattr};
 use super::SOON;
 
 /// Both ends of a terminal.
-pub struct Terminal {
+pub(crate) struct Terminal {
     keyboard: File,
     program: OwnedFd,
     shown: Receiver<Vec<u8>>,
@@ -22,7 +22,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY;
         let user = openpt(flags).unwrap();
         grantpt(&user).unwrap();
@@ -43,13 +43,13 @@ impl Terminal {
     }
 
     /// Starts a command attached to the terminal.
-    pub fn start(&self, mut command: Command) -> Child {
+    pub(crate) fn start(&self, mut command: Command) -> Child {
         let end = || Stdio::from(self.program.try_clone().unwrap());
         command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap()
     }
 
     /// Waits until the screen ends with this.
-    pub fn wait(&mut self, text: &str) {
+    pub(crate) fn wait(&mut self, text: &str) {
         while !self.screen.ends_with(text) {
             let Ok(bytes) = self.shown.recv_timeout(SOON) else {
                 panic!("waited for {text:?} after {:?}", self.screen);
@@ -59,12 +59,12 @@ impl Terminal {
     }
 
     /// Types these keys.
-    pub fn press(&mut self, keys: &str) {
+    pub(crate) fn press(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).unwrap();
     }
 
     /// Returns whether echo is enabled.
-    pub fn has_echo(&self) -> bool {
+    pub(crate) fn has_echo(&self) -> bool {
         tcgetattr(&self.program).unwrap().local_modes.contains(LocalModes::ECHO)
     }
 }

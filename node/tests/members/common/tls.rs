@@ -13,14 +13,14 @@ use tempfile::TempDir;
 use super::{Server, run_to_exit};
 
 /// A CA, and a directory with the certificates that it has issued.
-pub struct TestCa {
+pub(crate) struct TestCa {
     pub issuer: CertifiedIssuer<'static, KeyPair>,
     name: String,
     directory: TempDir,
 }
 
 impl TestCa {
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -31,23 +31,23 @@ impl TestCa {
     }
 
     /// Returns the path of a file in the CA's directory.
-    pub fn path(&self, file: &str) -> String {
+    pub(crate) fn path(&self, file: &str) -> String {
         self.directory.path().join(file).display().to_string()
     }
 
     /// Writes `name`.crt and `name`.key.
-    pub fn issue(&self, name: &str, hosts: &[&str]) {
+    pub(crate) fn issue(&self, name: &str, hosts: &[&str]) {
         self.issue_as(name, params(name, hosts));
     }
 
     /// Like `issue`, but sets the CA flag, as openssl does.
-    pub fn issue_with_ca_flag(&self, name: &str, hosts: &[&str]) {
+    pub(crate) fn issue_with_ca_flag(&self, name: &str, hosts: &[&str]) {
         let mut params = params(name, hosts);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         self.issue_as(name, params);
     }
 
-    pub fn issue_as(&self, name: &str, mut params: CertificateParams) {
+    pub(crate) fn issue_as(&self, name: &str, mut params: CertificateParams) {
         let key = KeyPair::generate().unwrap();
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -58,7 +58,7 @@ impl TestCa {
 
     /// Issues a certificate through an intermediate CA with this serial number. The file contains
     /// both.
-    pub fn issue_via_intermediate(&self, serial: u64, name: &str) {
+    pub(crate) fn issue_via_intermediate(&self, serial: u64, name: &str) {
         let mut intermediate = params("intermediate", &[]);
         intermediate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         intermediate.serial_number = Some(serial.into());
@@ -72,7 +72,7 @@ impl TestCa {
 
     /// Writes the CRL `revoked.pem`, which revokes this serial number. As with cfssl, its issuer
     /// name uses a different string type than the CA's subject.
-    pub fn revoke(&self, serial: u64) {
+    pub(crate) fn revoke(&self, serial: u64) {
         let revoked = RevokedCertParams {
             serial_number: SerialNumber::from(serial),
             revocation_time: date_time_ymd(2024, 1, 1),
@@ -96,7 +96,7 @@ impl TestCa {
     }
 
     /// Returns the flags for mTLS on both ports with this certificate, as kubeadm sets them.
-    pub fn mtls_flags(&self, name: &str) -> [String; 8] {
+    pub(crate) fn mtls_flags(&self, name: &str) -> [String; 8] {
         let (certificate, key) = (format!("{name}.crt"), format!("{name}.key"));
         [
             format!("--cert-file={}", self.path(&certificate)),
@@ -111,7 +111,7 @@ impl TestCa {
     }
 
     /// Runs `etcdctl` or `quorate ctl` with this client certificate.
-    pub fn ctl(
+    pub(crate) fn ctl(
         &self,
         program: &[&str],
         url: &str,
@@ -122,7 +122,7 @@ impl TestCa {
     }
 
     /// Builds the command that `ctl` runs.
-    pub fn command(
+    pub(crate) fn command(
         &self,
         program: &[&str],
         url: &str,
@@ -145,11 +145,11 @@ impl TestCa {
 }
 
 /// The command for `quorate ctl`.
-pub const QUORATE: [&str; 2] = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
+pub(crate) const QUORATE: [&str; 2] = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
 /// The names of this machine.
-pub const LOCAL: [&str; 2] = ["localhost", "127.0.0.1"];
+pub(crate) const LOCAL: [&str; 2] = ["localhost", "127.0.0.1"];
 
-pub fn params(name: &str, hosts: &[&str]) -> CertificateParams {
+pub(crate) fn params(name: &str, hosts: &[&str]) -> CertificateParams {
     let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
     let mut params = CertificateParams::new(hosts).unwrap();
     params.distinguished_name = DistinguishedName::new();
@@ -157,12 +157,12 @@ pub fn params(name: &str, hosts: &[&str]) -> CertificateParams {
     params
 }
 
-pub fn secure(url: &str) -> String {
+pub(crate) fn secure(url: &str) -> String {
     url.replace("http://", "https://")
 }
 
 /// Configures members with `https` URLs and these flags.
-pub fn members(size: usize, flags: &[&str]) -> Vec<Server> {
+pub(crate) fn members(size: usize, flags: &[&str]) -> Vec<Server> {
     let servers = Server::cluster(size);
     let urls: Vec<String> = servers.iter().map(|server| secure(&server.peer_url)).collect();
     let list = urls.iter().enumerate().map(|(n, url)| format!("m{n}={url}"));

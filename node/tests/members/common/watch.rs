@@ -12,22 +12,22 @@ use super::etcdserverpb::watch_client::WatchClient;
 use super::{SOON, request};
 
 /// The client's end of a watch stream.
-pub struct Stream {
+pub(crate) struct Stream {
     requests: mpsc::UnboundedSender<WatchRequest>,
     responses: Streaming<WatchResponse>,
 }
 
 impl Stream {
-    pub async fn open(url: &str) -> Self {
+    pub(crate) async fn open(url: &str) -> Self {
         Self::open_with(url, false).await.unwrap()
     }
 
-    pub async fn open_with(url: &str, needs_leader: bool) -> Result<Self, Status> {
+    pub(crate) async fn open_with(url: &str, needs_leader: bool) -> Result<Self, Status> {
         Self::open_with_request(url, needs_leader, None).await
     }
 
     /// Opens a stream with its first request, since etcd sends nothing until it gets one.
-    pub async fn open_with_request(
+    pub(crate) async fn open_with_request(
         url: &str,
         needs_leader: bool,
         first: Option<WatchCreateRequest>,
@@ -44,21 +44,21 @@ impl Stream {
         Ok(Self { requests, responses })
     }
 
-    pub fn send(&self, request: RequestUnion) {
+    pub(crate) fn send(&self, request: RequestUnion) {
         self.requests.send(WatchRequest { request_union: Some(request) }).unwrap();
     }
 
-    pub fn create(&self, create: WatchCreateRequest) {
+    pub(crate) fn create(&self, create: WatchCreateRequest) {
         self.send(RequestUnion::CreateRequest(create));
     }
 
-    pub async fn next(&mut self) -> Result<WatchResponse, Status> {
+    pub(crate) async fn next(&mut self) -> Result<WatchResponse, Status> {
         let next = tokio::time::timeout(SOON, self.responses.message()).await;
         next.expect("no message came").map(|message| message.expect("the stream ended"))
     }
 
     /// Creates a watcher, and waits for the confirmation.
-    pub async fn watch(&mut self, create: WatchCreateRequest) -> WatchResponse {
+    pub(crate) async fn watch(&mut self, create: WatchCreateRequest) -> WatchResponse {
         self.create(create);
         let created = self.next().await.unwrap();
         assert!(created.created && !created.canceled, "{created:?}");
@@ -66,7 +66,7 @@ impl Stream {
     }
 
     /// Collects exactly `count` events, across any number of messages.
-    pub async fn events(&mut self, count: usize) -> Vec<Event> {
+    pub(crate) async fn events(&mut self, count: usize) -> Vec<Event> {
         let mut events = Vec::new();
         while events.len() < count {
             events.extend(self.next().await.unwrap().events);
@@ -77,18 +77,18 @@ impl Stream {
 }
 
 /// Builds a request to watch a prefix.
-pub fn prefix(key: &str) -> WatchCreateRequest {
+pub(crate) fn prefix(key: &str) -> WatchCreateRequest {
     let mut end = key.as_bytes().to_vec();
     *end.last_mut().unwrap() += 1;
     WatchCreateRequest { key: key.to_owned().into(), range_end: end.into(), ..Default::default() }
 }
 
 /// Builds a request to watch one key.
-pub fn one(key: &str) -> WatchCreateRequest {
+pub(crate) fn one(key: &str) -> WatchCreateRequest {
     WatchCreateRequest { key: key.to_owned().into(), ..Default::default() }
 }
 
 /// Sets a request's start revision.
-pub fn from(start_revision: i64, request: WatchCreateRequest) -> WatchCreateRequest {
+pub(crate) fn from(start_revision: i64, request: WatchCreateRequest) -> WatchCreateRequest {
     WatchCreateRequest { start_revision, ..request }
 }

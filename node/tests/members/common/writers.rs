@@ -13,7 +13,7 @@ use super::Client;
 const BACKOFF: Duration = Duration::from_millis(20);
 
 /// A set of running writers.
-pub struct Writers {
+pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<Mutex<Vec<String>>>,
     tasks: Vec<JoinHandle<()>>,
@@ -22,7 +22,11 @@ pub struct Writers {
 impl Writers {
     /// Starts one writer per client. Each puts `value` under a series of unique keys, with `pause`
     /// between puts.
-    pub fn start(clients: impl IntoIterator<Item = Client>, value: &str, pause: Duration) -> Self {
+    pub(crate) fn start(
+        clients: impl IntoIterator<Item = Client>,
+        value: &str,
+        pause: Duration,
+    ) -> Self {
         let (stop, acknowledged) = (Arc::default(), Arc::default());
         let start = |(writer, client): (usize, Client)| {
             let (stop, acknowledged) = (Arc::clone(&stop), Arc::clone(&acknowledged));
@@ -33,12 +37,12 @@ impl Writers {
     }
 
     /// Returns the number of acknowledged puts so far.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.acknowledged.lock().unwrap().len()
     }
 
     /// Stops the writers, and returns the acknowledged keys.
-    pub async fn stop(self) -> Vec<String> {
+    pub(crate) async fn stop(self) -> Vec<String> {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             task.await.unwrap();

@@ -13,16 +13,16 @@ use tonic_prost::ProstCodec;
 use crate::common::{SOON, Server};
 
 /// All passwords in these tests. `root` keeps the first.
-pub const PASSWORDS: [&str; 2] = ["p", "q"];
+pub(crate) const PASSWORDS: [&str; 2] = ["p", "q"];
 
-pub struct Client {
+pub(crate) struct Client {
     pub token: Option<String>,
     channel: Channel,
     runtime: Runtime,
 }
 
 impl Client {
-    pub fn new(server: &Server) -> Self {
+    pub(crate) fn new(server: &Server) -> Self {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         let endpoint = Endpoint::from_shared(server.client_url.clone()).unwrap().timeout(SOON);
         Self { token: None, channel: runtime.block_on(endpoint.connect()).unwrap(), runtime }
@@ -50,7 +50,7 @@ impl Client {
         })
     }
 
-    pub fn call<R: Message + Default + 'static>(
+    pub(crate) fn call<R: Message + Default + 'static>(
         &self,
         method: &str,
         message: impl Message + 'static,
@@ -59,12 +59,12 @@ impl Client {
     }
 
     /// Sends a request that must succeed.
-    pub fn run(&self, method: &str, message: impl Message + 'static) {
+    pub(crate) fn run(&self, method: &str, message: impl Message + 'static) {
         self.call::<()>(method, message).unwrap();
     }
 
     /// Returns whether it now has a token.
-    pub fn authenticate(&mut self, user: &str, password: &str) -> bool {
+    pub(crate) fn authenticate(&mut self, user: &str, password: &str) -> bool {
         self.token = None;
         let request = AuthenticateRequest { name: user.into(), password: password.into() };
         let response = self.call::<AuthenticateResponse>("Auth/Authenticate", request);
@@ -73,7 +73,7 @@ impl Client {
     }
 
     /// Adds a user with a new role of the same name.
-    pub fn add_user(&self, name: &str) {
+    pub(crate) fn add_user(&self, name: &str) {
         let (password, role) = (PASSWORDS[0].into(), name.into());
         self.run(
             "Auth/UserAdd",
@@ -84,7 +84,7 @@ impl Client {
     }
 
     /// Returns the database file with everything that etcd has applied.
-    pub fn database(&mut self) -> Vec<u8> {
+    pub(crate) fn database(&mut self) -> Vec<u8> {
         self.authenticate("root", PASSWORDS[0]);
         let mut parts: Vec<SnapshotResponse> = self.stream("Maintenance/Snapshot", ()).unwrap();
         parts.pop().expect("the last part is a checksum");
@@ -92,10 +92,10 @@ impl Client {
     }
 }
 
-pub fn alarm(action: AlarmAction, alarm: i32, member_id: u64) -> AlarmRequest {
+pub(crate) fn alarm(action: AlarmAction, alarm: i32, member_id: u64) -> AlarmRequest {
     AlarmRequest { action: action.into(), alarm, member_id }
 }
 
-pub fn list(operations: impl IntoIterator<Item = Op>) -> Vec<RequestOp> {
+pub(crate) fn list(operations: impl IntoIterator<Item = Op>) -> Vec<RequestOp> {
     operations.into_iter().map(|it| RequestOp { request: Some(it) }).collect()
 }

@@ -15,11 +15,11 @@ use crate::common::Server;
 
 /// Facts by name.
 #[derive(Default)]
-pub struct State(BTreeMap<String, String>);
+pub(crate) struct State(BTreeMap<String, String>);
 
 impl State {
     /// Converts the directory of a stopped etcd.
-    pub fn converted(server: &Server) -> Result<Self, String> {
+    pub(crate) fn converted(server: &Server) -> Result<Self, String> {
         let Etcd { store, members, .. } = etcd::read(&server.data, None)?;
         let mut state = Self::default();
         for (id, member) in members?.current {
@@ -50,7 +50,7 @@ impl State {
     }
 
     /// Queries a running etcd, and disarms its alarms to do so.
-    pub fn served(server: &Server) -> Self {
+    pub(crate) fn served(server: &Server) -> Self {
         let (mut state, mut client) = (Self::default(), Client::new(server));
         state.set("auth enabled", client.authenticate("root", PASSWORDS[0]));
         // etcd may list a learner as a voter, so the roles come from the log output of its Raft.
@@ -109,7 +109,7 @@ impl State {
     }
 
     /// Returns the facts in which this conversion differs from etcd.
-    pub fn differences(mut self, etcd: Self) -> Vec<String> {
+    pub(crate) fn differences(mut self, etcd: Self) -> Vec<String> {
         let mut found = Vec::new();
         for (name, theirs) in etcd.0 {
             let ours = self.0.remove(&name).unwrap_or_default();

@@ -21,14 +21,14 @@ const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const NAMES: [&str; 3] = ["ann", "bob", "eve"];
 
 /// Generates the random parts of requests.
-pub struct Dice(Random);
+pub(crate) struct Dice(Random);
 
 impl Dice {
-    pub fn below(&mut self, bound: u64) -> i64 {
+    pub(crate) fn below(&mut self, bound: u64) -> i64 {
         self.0.below(bound).cast_signed()
     }
 
-    pub fn one_in(&mut self, count: u64) -> bool {
+    pub(crate) fn one_in(&mut self, count: u64) -> bool {
         self.below(count) == 0
     }
 
@@ -99,7 +99,7 @@ impl Dice {
     }
 }
 
-pub struct Workload {
+pub(crate) struct Workload {
     pub dice: Dice,
     pub client: Client,
     /// Each request with its result.
@@ -114,7 +114,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    pub fn new(etcd: &Server, seed: u64) -> Self {
+    pub(crate) fn new(etcd: &Server, seed: u64) -> Self {
         let (mut dice, client) = (Dice(Random::new(seed)), Client::new(etcd));
         let own: MemberListResponse = client.call("Cluster/MemberList", ()).unwrap();
         client.add_user("root");
@@ -142,7 +142,7 @@ impl Workload {
         }
     }
 
-    pub fn run(&mut self, requests: i64) {
+    pub(crate) fn run(&mut self, requests: i64) {
         for _ in 0..requests {
             let kind = self.dice.below(20);
             let is_root = kind >= 13 && !self.dice.one_in(4);

@@ -17,7 +17,7 @@ use crate::services::failed;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What becomes of a request.
-pub enum Delivery {
+pub(crate) enum Delivery {
     Normal,
     /// It takes effect, but the client gets no response.
     WithoutResponse,
@@ -26,7 +26,7 @@ pub enum Delivery {
 }
 
 /// Delays a unary request that has reached its member, if a fault is aimed at it.
-pub async fn intercept(call: &Call, request: &Request, responder: &Responder) -> Delivery {
+pub(crate) async fn intercept(call: &Call, request: &Request, responder: &Responder) -> Delivery {
     let Call { sim, number, client, .. } = call;
     if sim.0.aim.get().is_none() {
         return Delivery::Normal;

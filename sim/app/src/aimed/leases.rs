@@ -30,7 +30,7 @@ const LONG_TTL: Duration = Duration::from_secs(20);
 const ACQUIRED_MILLIS: [u64; 4] = [5, 20, 50, 200];
 
 #[derive(Default)]
-pub struct Holders {
+pub(crate) struct Holders {
     /// The leases of each client, the most recent first.
     recent: BTreeMap<usize, VecDeque<LeaseId>>,
     /// The lease that is left to expire, and the number of each holder's fault.
@@ -40,7 +40,7 @@ pub struct Holders {
 }
 
 /// Returns the lease that a request attaches a key to.
-pub fn attached_by(request: &Request) -> Option<LeaseId> {
+pub(crate) fn attached_by(request: &Request) -> Option<LeaseId> {
     let has_lease = |op: &Op| matches!(op, Op::RequestPut(put) if put.lease != 0);
     if let Request::Txn(txn) = request
         && let Some(Op::RequestPut(put)) = find_operation(txn, &has_lease)
@@ -52,7 +52,7 @@ pub fn attached_by(request: &Request) -> Option<LeaseId> {
 }
 
 /// Records that a client has granted, renewed or used a lease.
-pub fn on_named(call: &Call, lease: LeaseId) {
+pub(crate) fn on_named(call: &Call, lease: LeaseId) {
     let Some(aim) = call.sim.0.aim.get() else { return };
     let mut holders = lock(&aim.holders);
     let recent = holders.recent.entry(call.client.0).or_default();
@@ -61,7 +61,7 @@ pub fn on_named(call: &Call, lease: LeaseId) {
     recent.truncate(RECENT_LEASES);
 }
 
-pub fn on_granted(call: &Call, lease: LeaseId, ttl: i64) {
+pub(crate) fn on_granted(call: &Call, lease: LeaseId, ttl: i64) {
     on_named(call, lease);
     let ttl = Some(Duration::from_secs(ttl.unsigned_abs())).filter(|ttl| *ttl <= MAX_TARGET);
     if let (Some(aim), Some(ttl)) = (call.sim.0.aim.get(), ttl) {
@@ -72,7 +72,7 @@ pub fn on_granted(call: &Call, lease: LeaseId, ttl: i64) {
 
 /// Extends each calm minute by the longest TTL. Every election restarts the leases, so otherwise a
 /// lock that a fault has left behind might never expire.
-pub async fn extend_calm_minutes(sim: Sim) {
+pub(crate) async fn extend_calm_minutes(sim: Sim) {
     let Some(aim) = sim.0.aim.get() else { return };
     while !time_left(&sim).is_zero() {
         sleep(until_calm_minute(&sim)).await;
@@ -84,12 +84,12 @@ pub async fn extend_calm_minutes(sim: Sim) {
     }
 }
 
-pub fn on_closed(sim: &Sim, client: ClientId) {
+pub(crate) fn on_closed(sim: &Sim, client: ClientId) {
     sim.0.aim.get().inspect(|aim| drop(lock(&aim.holders).recent.remove(&client.0)));
 }
 
 /// Offers a lock or a key that a client has just acquired.
-pub fn on_acquired(call: &Call, lease: LeaseId) {
+pub(crate) fn on_acquired(call: &Call, lease: LeaseId) {
     on_named(call, lease);
     if let Some(expiry) = Expiry::offer(call) {
         let delay = pick(expiry.fault.rng.named("delay"), &ACQUIRED_MILLIS);
@@ -108,7 +108,7 @@ pub(super) fn on_request(call: &Call, request: &Request) {
 }
 
 /// Offers a renewal, and delays it if its lease is to expire, even on a new connection.
-pub async fn on_renewal(call: &Call, lease: LeaseId) {
+pub(crate) async fn on_renewal(call: &Call, lease: LeaseId) {
     let Some(aim) = call.sim.0.aim.get() else { return };
     let (injector, cut_off) = (&call.sim.0.injector, Fault::CutOff(call.client));
     on_named(call, lease);

@@ -4,10 +4,10 @@
 //! execute the faults. These only delay, disconnect, pause and compact. No lease is revoked and no
 //! response is altered, so a correct application passes.
 
-pub mod calls;
-pub mod leases;
+pub(crate) mod calls;
+pub(crate) mod leases;
 mod schedule;
-pub mod watches;
+pub(crate) mod watches;
 
 use std::fmt;
 use std::sync::Mutex;
@@ -25,12 +25,12 @@ use crate::runtime::sleep;
 use crate::seeded::{is_calm, pick};
 
 /// Longer TTLs and deadlines would take too long to simulate.
-pub const MAX_TARGET: Duration = Duration::from_secs(15 * 60);
+pub(crate) const MAX_TARGET: Duration = Duration::from_secs(15 * 60);
 /// A fault outlasts its target by up to one of these, so that other clients can act.
 const MAX_MARGIN_MILLIS: [u64; 3] = [200, 1_000, 3_000];
 
 /// The state of a run's aimed faults.
-pub struct Aim {
+pub(crate) struct Aim {
     schedule: Mutex<Schedule>,
     /// The time at which faults end.
     end: Mutex<Duration>,
@@ -40,35 +40,35 @@ pub struct Aim {
 }
 
 impl Aim {
-    pub fn new(seed: u64, now: Duration, end: Duration) -> Self {
+    pub(crate) fn new(seed: u64, now: Duration, end: Duration) -> Self {
         let (holders, watcher, has_struck) = Default::default();
         let schedule = Schedule::new(seed, now).into();
         Self { schedule, end: end.into(), holders, watcher, has_struck }
     }
 
     /// Whether any of these faults has occurred.
-    pub fn has_struck(&self) -> bool {
+    pub(crate) fn has_struck(&self) -> bool {
         self.has_struck.load(Relaxed)
     }
 
     /// Ends the faults, each at its next poll.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         *lock(&self.end) = Duration::ZERO;
     }
 
     /// Whether the run waits for a lease to expire, which each election would delay.
-    pub fn awaits_expiry(&self) -> bool {
+    pub(crate) fn awaits_expiry(&self) -> bool {
         let schedule = lock(&self.schedule);
         schedule.is_active(Kind::LeaseExpiry) || schedule.is_active(Kind::Calm)
     }
 
     /// Returns the time during which any fault was active.
-    pub fn active_time(&self, now: Duration) -> Duration {
+    pub(crate) fn active_time(&self, now: Duration) -> Duration {
         lock(&self.schedule).active_time(now)
     }
 }
 
-pub fn time_left(sim: &Sim) -> Duration {
+pub(crate) fn time_left(sim: &Sim) -> Duration {
     let end = sim.0.aim.get().map(|aim| *lock(&aim.end));
     end.unwrap_or_default().saturating_sub(sim.0.cluster.elapsed())
 }

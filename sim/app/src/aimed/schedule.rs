@@ -14,7 +14,7 @@ use crate::seeded::{MAX_CALM_MILLIS, pick};
 const SKIPPED: [u8; 5] = [0, 0, 1, 1, 3];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     LeaseExpiry,
     CompactedWatch,
     LostResponse,
@@ -73,7 +73,7 @@ impl Sequence {
     }
 }
 
-pub struct Schedule {
+pub(crate) struct Schedule {
     sequences: [Sequence; Kind::ALL.len()],
     /// The time during which any fault was active, up to `changed_at`.
     active_time: Duration,
@@ -81,7 +81,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    pub fn new(seed: u64, now: Duration) -> Self {
+    pub(crate) fn new(seed: u64, now: Duration) -> Self {
         let sequences = Kind::ALL.map(|kind| {
             let rng = KeyedRng::new(seed, "aimed faults").of(kind as u64);
             let (used, early) = kind.shares();
@@ -97,7 +97,7 @@ impl Schedule {
     }
 
     /// Reports an opportunity. If it triggers a fault, returns the source of that fault's choices.
-    pub fn offer(&mut self, kind: Kind, now: Duration) -> Option<KeyedRng> {
+    pub(crate) fn offer(&mut self, kind: Kind, now: Duration) -> Option<KeyedRng> {
         let Sequence { rng, round, stage } = &mut self.sequences[kind as usize];
         let Stage::Waiting { until, skipped } = stage else { return None };
         let rng = Some(rng.of(*round)).filter(|_| now >= *until)?;
@@ -109,14 +109,14 @@ impl Schedule {
     }
 
     /// Begins a round's fault, and returns the source of its choices.
-    pub fn begin(&mut self, kind: Kind, now: Duration) -> KeyedRng {
+    pub(crate) fn begin(&mut self, kind: Kind, now: Duration) -> KeyedRng {
         self.account(now);
         let Sequence { rng, round, stage } = &mut self.sequences[kind as usize];
         *stage = Stage::Active { since: now };
         rng.of(*round)
     }
 
-    pub fn end(&mut self, kind: Kind, now: Duration) {
+    pub(crate) fn end(&mut self, kind: Kind, now: Duration) {
         self.account(now);
         let sequence = &mut self.sequences[kind as usize];
         let Stage::Active { since } = sequence.stage else { panic!("{kind:?} is not active") };
@@ -125,12 +125,12 @@ impl Schedule {
         sequence.stage = Stage::Waiting { until, skipped: 0 };
     }
 
-    pub fn is_active(&self, kind: Kind) -> bool {
+    pub(crate) fn is_active(&self, kind: Kind) -> bool {
         matches!(self.sequences[kind as usize].stage, Stage::Active { .. })
     }
 
     /// Returns the time during which any fault was active.
-    pub fn active_time(&self, now: Duration) -> Duration {
+    pub(crate) fn active_time(&self, now: Duration) -> Duration {
         let is_active = Kind::ALL.into_iter().any(|kind| self.is_active(kind));
         self.active_time + now.saturating_sub(self.changed_at) * u32::from(is_active)
     }

@@ -28,13 +28,13 @@ const DISCONNECTED: Duration = Duration::from_millis(10);
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The watcher that waits for a compaction.
-pub enum Held {
+pub(crate) enum Held {
     Client(ClientId),
     Keys(Vec<Keys>),
 }
 
 /// A watch stream at its member.
-pub struct Stream<'a> {
+pub(crate) struct Stream<'a> {
     call: &'a Call,
     watches: Mutex<StreamWatches<Watch>>,
 }
@@ -46,21 +46,21 @@ struct Watch {
 
 impl<'a> Stream<'a> {
     /// Delays a new stream of a client that waits for a compaction.
-    pub async fn open(call: &'a Call) -> Self {
+    pub(crate) async fn open(call: &'a Call) -> Self {
         let stream = Self { call, watches: Mutex::default() };
         stream.wait_while(|held| matches!(held, Held::Client(it) if *it == call.client)).await;
         stream
     }
 
     /// Delays a new watch on keys that wait for a compaction.
-    pub async fn before_create(&self, request: &WatchCreateRequest) {
+    pub(crate) async fn before_create(&self, request: &WatchCreateRequest) {
         let keys = Keys::new(&request.key, &request.range_end);
         self.wait_while(|held| matches!(held, Held::Keys(all) if all.contains(&keys))).await;
         lock(&self.watches).on_create(Watch { keys, has_had_events: false });
     }
 
     /// Offers a response that is about to be sent. This never returns if the response is lost.
-    pub async fn before_response(&self, response: &WatchResponse) {
+    pub(crate) async fn before_response(&self, response: &WatchResponse) {
         let Call { sim, client, number, .. } = self.call;
         let has_first_events = self.record(response);
         if has_first_events

@@ -29,7 +29,7 @@ const ROUND_TRIP_MILLIS: [u64; 4] = [20, 50, 100, 200];
 const MAX_LATENCY_MILLIS: u64 = 10_000;
 
 /// The open connections, by their numbers.
-pub type Connections = Arc<Mutex<BTreeMap<usize, Arc<Connection>>>>;
+pub(crate) type Connections = Arc<Mutex<BTreeMap<usize, Arc<Connection>>>>;
 
 #[derive(Clone, Copy)]
 enum Outage {
@@ -38,7 +38,7 @@ enum Outage {
 }
 
 /// Starts all faults. [`Sim::heal`] ends them.
-pub fn start(sim: &Sim, connections: &Connections, fault_time: Duration) {
+pub(crate) fn start(sim: &Sim, connections: &Connections, fault_time: Duration) {
     sim.start_aimed_faults(fault_time);
     sim.start_seeded_faults();
     tokio::spawn(disturb_connections(sim.clone(), Arc::clone(connections)));

@@ -11,7 +11,7 @@ use quorate_core::types::LeaseId;
 
 use crate::watch_keys::Keys;
 
-pub const GRACE: Duration = Duration::from_secs(10);
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
 /// A lease is dead once this many writes have been refused, over at least this time.
 const REFUSED_WRITES: usize = 3;
 const REFUSAL_SPAN: Duration = Duration::from_secs(5);
@@ -20,7 +20,7 @@ const MAX_RECORDS: usize = 4096;
 
 /// A line of the report about a call or a lease.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub(crate) struct Line {
     pub time: Duration,
     pub text: String,
 }
@@ -32,14 +32,14 @@ impl fmt::Display for Line {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mistake {
+pub(crate) enum Mistake {
     DeadWatch,
     DeadLease,
     LostResynchronization,
 }
 
 impl Mistake {
-    pub fn usual_fix(self) -> &'static str {
+    pub(crate) fn usual_fix(self) -> &'static str {
         match self {
             Self::DeadWatch => {
                 "when a watch is canceled, read its keys again, and watch from the revision after \
@@ -57,7 +57,7 @@ impl Mistake {
 }
 
 #[derive(Debug)]
-pub struct Finding {
+pub(crate) struct Finding {
     pub mistake: Mistake,
     pub summary: String,
     /// The time from which the program could have reacted.
@@ -66,7 +66,7 @@ pub struct Finding {
 }
 
 #[derive(Default)]
-pub struct Findings {
+pub(crate) struct Findings {
     /// The watches that a compaction has canceled, until their keys are read or watched again.
     canceled: VecDeque<(Keys, [Line; 2])>,
     /// The last reads of their keys, unless they have succeeded.
@@ -98,7 +98,7 @@ struct ExpiredLease {
 }
 
 impl Findings {
-    pub fn on_read(&mut self, call: u64, ranges: &[Keys]) {
+    pub(crate) fn on_read(&mut self, call: u64, ranges: &[Keys]) {
         for keys in ranges {
             self.canceled.retain(|(canceled, _)| !canceled.overlaps(keys));
             self.reads.retain(|read| !read.keys.overlaps(keys));
@@ -108,17 +108,17 @@ impl Findings {
         }
     }
 
-    pub fn on_read_succeeded(&mut self, call: u64) {
+    pub(crate) fn on_read_succeeded(&mut self, call: u64) {
         self.reads.retain(|read| read.call != call);
     }
 
-    pub fn on_read_failed(&mut self, call: u64, failure: &Line) {
+    pub(crate) fn on_read_failed(&mut self, call: u64, failure: &Line) {
         for read in self.reads.iter_mut().filter(|read| read.call == call) {
             read.failure = Some(failure.clone());
         }
     }
 
-    pub fn on_watch(&mut self, keys: &Keys, request: Line) {
+    pub(crate) fn on_watch(&mut self, keys: &Keys, request: Line) {
         self.canceled.retain(|(canceled, _)| !canceled.overlaps(keys));
         let open = self.watched.remove(keys).map_or(0, |watched| watched.open) + 1;
         if self.watched.len() == MAX_RECORDS {
@@ -129,12 +129,12 @@ impl Findings {
         }
     }
 
-    pub fn on_event(&mut self, key: &[u8]) {
+    pub(crate) fn on_event(&mut self, key: &[u8]) {
         self.reads.retain(|read| read.failure.is_none() || !read.keys.contains(key));
     }
 
     /// Records that the program no longer wants a watch.
-    pub fn on_watch_closed(&mut self, keys: &Keys, now: Duration) {
+    pub(crate) fn on_watch_closed(&mut self, keys: &Keys, now: Duration) {
         self.on_watch_broken(keys);
         if let Some(watched) = self.watched.get_mut(keys).filter(|watched| watched.open == 0) {
             watched.closed_at = Some(now);
@@ -142,30 +142,30 @@ impl Findings {
     }
 
     /// Records that a watch has ended, although the program may still want it.
-    pub fn on_watch_broken(&mut self, keys: &Keys) {
+    pub(crate) fn on_watch_broken(&mut self, keys: &Keys) {
         if let Some(watched) = self.watched.get_mut(keys) {
             watched.open = watched.open.saturating_sub(1);
         }
     }
 
-    pub fn on_watch_compacted(&mut self, keys: &Keys, request: Line, response: Line) {
+    pub(crate) fn on_watch_compacted(&mut self, keys: &Keys, request: Line, response: Line) {
         self.on_watch_broken(keys);
         self.canceled.retain(|(canceled, _)| canceled != keys);
         push(&mut self.canceled, (keys.clone(), [request, response]));
     }
 
-    pub fn on_lease_expired(&mut self, id: LeaseId, expiry: Line) {
+    pub(crate) fn on_lease_expired(&mut self, id: LeaseId, expiry: Line) {
         self.on_lease_granted(id);
         push(&mut self.expired, ExpiredLease { id, expiry, refusals: Vec::new() });
     }
 
     /// A program can choose the ID of an expired lease again.
-    pub fn on_lease_granted(&mut self, id: LeaseId) {
+    pub(crate) fn on_lease_granted(&mut self, id: LeaseId) {
         self.expired.retain(|lease| lease.id != id);
     }
 
     /// Records a write with this lease that was refused because a lease was not found.
-    pub fn on_write_refused(&mut self, id: LeaseId, refusal: &Line) {
+    pub(crate) fn on_write_refused(&mut self, id: LeaseId, refusal: &Line) {
         let Some(lease) = self.expired.iter_mut().find(|lease| lease.id == id) else { return };
         if lease.is_dead() {
             return;
@@ -186,7 +186,7 @@ impl Findings {
     }
 
     /// Returns the findings of a program that has run until `end`, the earliest first.
-    pub fn finish(self, end: Duration) -> Vec<Finding> {
+    pub(crate) fn finish(self, end: Duration) -> Vec<Finding> {
         let dead_watches = self.canceled.into_iter().map(|(keys, calls)| Finding {
             mistake: Mistake::DeadWatch,
             summary: format!(

@@ -8,7 +8,7 @@ use crate::cluster::POLL;
 const THRESHOLD: Duration = Duration::from_millis(500);
 
 /// The delays of a task that runs at every [`POLL`].
-pub struct Lateness {
+pub(crate) struct Lateness {
     last_run: Duration,
     /// The longest delay, and the time at which it ended.
     longest: Option<(Duration, Duration)>,
@@ -16,12 +16,12 @@ pub struct Lateness {
 }
 
 impl Lateness {
-    pub fn new(now: Duration) -> Self {
+    pub(crate) fn new(now: Duration) -> Self {
         Self { last_run: now, longest: None, total: Duration::ZERO }
     }
 
     /// Records a run of the task, and returns its delay if that is long.
-    pub fn on_run(&mut self, now: Duration) -> Option<Duration> {
+    pub(crate) fn on_run(&mut self, now: Duration) -> Option<Duration> {
         let delay = now.saturating_sub(self.last_run + POLL);
         self.last_run = now;
         if delay < THRESHOLD {
@@ -32,7 +32,7 @@ impl Lateness {
         Some(delay)
     }
 
-    pub fn warning(&self) -> Option<String> {
+    pub(crate) fn warning(&self) -> Option<String> {
         let (longest, end) = self.longest?;
         Some(format!(
             "the simulator itself was late by {:.1} s in all, and by {:.1} s at {:.3} s. Calls may \

@@ -40,7 +40,7 @@ const CONTENDERS: [&str; 2] = ["Lock", "Campaign"];
 const STREAMS: [&str; 4] = ["Watch", "LeaseKeepAlive", "Observe", "RangeStream"];
 
 /// Both directions of a call share this. It is dropped once both have ended.
-pub struct ObservedCall {
+pub(crate) struct ObservedCall {
     call: Call,
     began: Duration,
     observer: Arc<Mutex<Observer>>,
@@ -66,7 +66,7 @@ struct Watch {
 
 impl ObservedCall {
     /// Returns `None` unless the call belongs to a program that gets a report.
-    pub fn begin(call: &Call) -> Option<Arc<Self>> {
+    pub(crate) fn begin(call: &Call) -> Option<Arc<Self>> {
         let observer = Arc::clone(call.connection.as_ref()?.observer.as_ref()?);
         let (sim, name) = (&call.sim, call.method.name());
         if WRITES.contains(&name) || CONTENDERS.contains(&name) {
@@ -84,7 +84,7 @@ impl ObservedCall {
         Some(Arc::new(Self { call: call.clone(), began, observer, state: Mutex::default() }))
     }
 
-    pub fn on_request(&self, message: &Bytes) {
+    pub(crate) fn on_request(&self, message: &Bytes) {
         let (mut state, mut observer) = (lock(&self.state), lock(&self.observer));
         let is_first = state.first_request.is_none();
         state.first_request.get_or_insert_with(|| message.clone());
@@ -119,7 +119,7 @@ impl ObservedCall {
         }
     }
 
-    pub fn on_response(&self, message: &Bytes) {
+    pub(crate) fn on_response(&self, message: &Bytes) {
         let Call { sim, number, method, .. } = &self.call;
         let mut state = lock(&self.state);
         state.has_response = true;
@@ -173,7 +173,7 @@ impl ObservedCall {
     }
 
     /// Records the member's status.
-    pub fn on_status(&self, status: &Status) {
+    pub(crate) fn on_status(&self, status: &Status) {
         let (code, message) = (status.code(), status.message());
         match code {
             Code::Ok => {
@@ -194,7 +194,7 @@ impl ObservedCall {
         }
     }
 
-    pub fn on_broken(&self) {
+    pub(crate) fn on_broken(&self) {
         self.fail("unknown: the connection broke");
     }
 
@@ -281,7 +281,7 @@ impl Drop for ObservedCall {
 }
 
 /// Passes on the writes and expiries since the last call.
-pub fn collect_applied(cluster: &Cluster, observer: &Mutex<Observer>) {
+pub(crate) fn collect_applied(cluster: &Cluster, observer: &Mutex<Observer>) {
     let all = cluster.with(Session::take_applied).unwrap_or_default();
     let mut observer = lock(observer);
     for (time, applied) in all {

@@ -19,7 +19,7 @@ const MAX_WRITES: usize = 50_000;
 const MAX_TTLS: usize = 100;
 
 #[derive(Default)]
-pub struct Observer {
+pub(crate) struct Observer {
     pub findings: Findings,
     pub canceled_watches: FirstAndLast,
     pub failed_calls: FirstAndLast,
@@ -52,14 +52,14 @@ enum Effect {
 }
 
 #[derive(Default)]
-pub struct FirstAndLast {
+pub(crate) struct FirstAndLast {
     first: Vec<Line>,
     last: VecDeque<Line>,
     count: usize,
 }
 
 impl FirstAndLast {
-    pub fn add(&mut self, line: Line) {
+    pub(crate) fn add(&mut self, line: Line) {
         self.count += 1;
         if self.first.len() < SHOWN_LINES {
             return self.first.push(line);
@@ -70,7 +70,7 @@ impl FirstAndLast {
         self.last.push_back(line);
     }
 
-    pub fn first(&self) -> Option<&Line> {
+    pub(crate) fn first(&self) -> Option<&Line> {
         self.first.first()
     }
 
@@ -90,11 +90,11 @@ impl FirstAndLast {
 }
 
 impl Observer {
-    pub fn on_fault(&mut self) {
+    pub(crate) fn on_fault(&mut self) {
         self.has_met_fault = true;
     }
 
-    pub fn on_unsupported(&mut self, reason: &str) {
+    pub(crate) fn on_unsupported(&mut self, reason: &str) {
         let mut reason = format!("{reason:.MAX_REASON_CHARS$}");
         if self.unsupported.len() >= MAX_REASONS && !self.unsupported.contains_key(&reason) {
             "other requests".clone_into(&mut reason);
@@ -103,13 +103,13 @@ impl Observer {
     }
 
     /// Records a lease with keys, while faults can continue for `time_left`.
-    pub fn on_lease_held(&mut self, ttl: Duration, time_left: Duration) {
+    pub(crate) fn on_lease_held(&mut self, ttl: Duration, time_left: Duration) {
         if self.ttls.len() < MAX_TTLS || self.ttls.contains_key(&ttl) {
             *self.ttls.entry(ttl).or_default() |= ttl < time_left && ttl <= MAX_TARGET;
         }
     }
 
-    pub fn on_write(&mut self, call: u64, is_contender: bool) {
+    pub(crate) fn on_write(&mut self, call: u64, is_contender: bool) {
         self.has_written = true;
         // The first ones stay, because the report has them.
         if self.writes.len() == MAX_WRITES
@@ -121,15 +121,15 @@ impl Observer {
     }
 
     /// Records that the program has learned the outcome of a call.
-    pub fn on_outcome(&mut self, call: u64) {
+    pub(crate) fn on_outcome(&mut self, call: u64) {
         self.writes.remove(&call);
     }
 
-    pub fn on_acquired(&mut self, call: u64, now: Duration) {
+    pub(crate) fn on_acquired(&mut self, call: u64, now: Duration) {
         self.writes.entry(call).and_modify(|effect| *effect = Effect::Acquired(now));
     }
 
-    pub fn on_applied(&mut self, time: Duration, applied: Applied) {
+    pub(crate) fn on_applied(&mut self, time: Duration, applied: Applied) {
         let (call, effect) = match applied {
             Applied::Write(call, revision) | Applied::WriteWithoutPut(call, revision) => {
                 (call, Effect::Revision(time, revision))
@@ -151,7 +151,7 @@ impl Observer {
     }
 
     /// Adds its true effect to a line about a write whose outcome the program does not know.
-    pub fn with_effect(&self, line: &str) -> String {
+    pub(crate) fn with_effect(&self, line: &str) -> String {
         let Some(effect) = call_with_unknown_outcome(line).and_then(|it| self.writes.get(&it))
         else {
             return line.to_owned();
@@ -178,25 +178,25 @@ impl Observer {
     }
 
     /// Lists the reasons for which requests were refused as unsupported, if there are any.
-    pub fn unsupported(&self) -> Option<String> {
+    pub(crate) fn unsupported(&self) -> Option<String> {
         let reasons =
             self.unsupported.iter().map(|(reason, count)| format!("\n  {reason} ({count})"));
         (!self.unsupported.is_empty()).then(|| reasons.collect())
     }
 
     /// Returns the shortest TTLs that no fault could outlast.
-    pub fn safe_ttls(&self) -> impl Iterator<Item = Duration> {
+    pub(crate) fn safe_ttls(&self) -> impl Iterator<Item = Duration> {
         let safe = self.ttls.iter().filter(|(_, could_expire)| !**could_expire);
         safe.map(|(ttl, _)| *ttl).take(MAX_REASONS)
     }
 
     /// Returns the findings of a program that ends now.
-    pub fn on_exit(&mut self, now: Duration) -> Vec<Finding> {
+    pub(crate) fn on_exit(&mut self, now: Duration) -> Vec<Finding> {
         self.has_exited = true;
         std::mem::take(&mut self.findings).finish(now)
     }
 
-    pub fn report(&self) -> String {
+    pub(crate) fn report(&self) -> String {
         [
             self.canceled_watches.report("Canceled watches"),
             self.expired_leases.report("Expired leases"),

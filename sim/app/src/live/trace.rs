@@ -14,12 +14,12 @@ const MAX_LINES: usize = 50_000;
 /// How the lines begin from which the timeline derives a member's role.
 const ROLE_CHANGES: [&str; 5] = ["start ", "opens ", "turns ", "leads ", "is killed"];
 /// The first word of a line that a command has printed.
-pub const OUTPUT: &str = "output:";
+pub(crate) const OUTPUT: &str = "output:";
 
 /// The last lines of a trace. Members write many lines for each call, and calls and output outnumber
 /// faults, so each class has its own limit.
 #[derive(Clone, Default)]
-pub struct Tail(Arc<Mutex<Classes>>);
+pub(crate) struct Tail(Arc<Mutex<Classes>>);
 
 #[derive(Default)]
 struct Classes {
@@ -29,13 +29,13 @@ struct Classes {
 }
 
 impl Tail {
-    pub fn reader(&self) -> Reader {
+    pub(crate) fn reader(&self) -> Reader {
         let tail = self.clone();
         Box::new(move |line| tail.push(line.to_owned()))
     }
 
     /// Adds a line from outside the cluster, at any time.
-    pub fn add(&self, time: Duration, text: fmt::Arguments<'_>) {
+    pub(crate) fn add(&self, time: Duration, text: fmt::Arguments<'_>) {
         self.push(format!("{:>4}.{:06} {text}", time.as_secs(), time.subsec_micros()));
     }
 
@@ -50,7 +50,7 @@ impl Tail {
     }
 
     /// Removes the lines, and returns them in the order of their times.
-    pub fn take(&self) -> Vec<String> {
+    pub(crate) fn take(&self) -> Vec<String> {
         let classes = std::mem::take(&mut lock(&self.0).lines);
         let mut lines: Vec<_> = classes.into_iter().flatten().collect();
         lines.sort_by_cached_key(|(position, line)| (micros(line), *position));

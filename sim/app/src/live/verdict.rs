@@ -34,7 +34,7 @@ pub struct Verdict {
 }
 
 /// What a run has left when its cluster stops serving.
-pub struct Records {
+pub(crate) struct Records {
     pub sim: Sim,
     pub time: Duration,
     pub journal: Journal,
@@ -49,7 +49,12 @@ pub struct Records {
 
 impl Records {
     /// Checks the cluster. Unless that fails, the program's `error` is the result.
-    pub fn verdict(self, error: Option<String>, is_strict: bool, replay_command: &str) -> Verdict {
+    pub(crate) fn verdict(
+        self,
+        error: Option<String>,
+        is_strict: bool,
+        replay_command: &str,
+    ) -> Verdict {
         let vain_pass = self.vain_pass().filter(|_| error.is_none());
         let is_vain = vain_pass.is_some();
         let error = error.or(vain_pass).or_else(|| {

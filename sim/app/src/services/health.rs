@@ -15,7 +15,7 @@ const SERVICE_UNKNOWN: HealthCheckResponse = HealthCheckResponse { status: 3 };
 
 /// A request, with the name of its service.
 #[derive(Debug)]
-pub enum Request {
+pub(crate) enum Request {
     Check(String),
     Watch(String),
     List,

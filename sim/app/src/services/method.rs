@@ -20,22 +20,22 @@ use tonic::Status;
 use super::failed;
 use super::health::Request as Health;
 
-pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
-pub const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
-pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
-pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub(crate) const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+pub(crate) const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
+pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
+pub(crate) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// The server's default limit on a message.
-pub const MAX_MESSAGE_BYTES: usize = RequestLimits::USUAL.bytes + (512 << 10);
+pub(crate) const MAX_MESSAGE_BYTES: usize = RequestLimits::USUAL.bytes + (512 << 10);
 
 /// The method that a call names, which may not exist.
 #[derive(Clone)]
-pub struct Method {
+pub(crate) struct Method {
     uri: Uri,
     is_compressed: bool,
 }
 
 /// A request, by the part of the core that handles it.
-pub enum Decoded {
+pub(crate) enum Decoded {
     Router(Router),
     Lock(Lock),
     Watch(WatchRequest),
@@ -47,7 +47,7 @@ pub enum Decoded {
 struct MemberList;
 
 impl Decoded {
-    pub fn fields(&self) -> &dyn Debug {
+    pub(crate) fn fields(&self) -> &dyn Debug {
         match self {
             Self::Router(Router::Members { .. }) => &MemberList,
             Self::Router(request) => request,
@@ -59,21 +59,21 @@ impl Decoded {
 }
 
 impl Method {
-    pub fn new(head: &Parts) -> Self {
+    pub(crate) fn new(head: &Parts) -> Self {
         let is_compressed = head.headers.get("grpc-encoding").is_some_and(|it| it != "identity");
         Self { uri: head.uri.clone(), is_compressed }
     }
 
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         self.uri.path()
     }
 
     /// Returns the path without the service.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.path().rsplit('/').next().unwrap_or_default()
     }
 
-    pub fn decode(&self, bytes: Bytes) -> Result<Decoded, Status> {
+    pub(crate) fn decode(&self, bytes: Bytes) -> Result<Decoded, Status> {
         if self.is_compressed {
             return Err(Status::unimplemented("compression is not simulated"));
         }
@@ -138,7 +138,7 @@ fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, Status> {
     T::decode(bytes).map_err(|error| Status::internal(error.to_string()))
 }
 
-pub fn check_size(bytes: usize) -> Result<(), Status> {
+pub(crate) fn check_size(bytes: usize) -> Result<(), Status> {
     if bytes > MAX_MESSAGE_BYTES {
         return Err(Status::resource_exhausted(format!(
             "grpc: received message larger than max ({bytes} vs. {MAX_MESSAGE_BYTES})"

@@ -26,7 +26,7 @@ use crate::cluster::{ELECTION_TIMEOUT, POLL, Server};
 use crate::network::{Call, Received, Responder};
 use crate::runtime::sleep;
 
-pub use self::method::{
+pub(crate) use self::method::{
     AUTHENTICATE, Decoded, KEEP_ALIVE, MAX_MESSAGE_BYTES, MEMBER_LIST, Method, WATCH, check_size,
 };
 
@@ -42,7 +42,7 @@ struct Handler<'a> {
 }
 
 /// Serves a call.
-pub async fn serve(
+pub(crate) async fn serve(
     server: &Server,
     call: &Call,
     mut requests: mpsc::UnboundedReceiver<Received>,
@@ -208,7 +208,7 @@ impl Handler<'_> {
     }
 }
 
-pub fn failed(failure: Failure) -> Status {
+pub(crate) fn failed(failure: Failure) -> Status {
     status(failure.status())
 }
 

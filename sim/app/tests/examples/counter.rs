@@ -11,7 +11,7 @@ use etcd_client::{Client, Compare, CompareOp, Error, Txn, TxnOp};
 use super::{Version, time};
 
 /// Adds one to the counter. `id` is unique to this increment.
-pub async fn increment(client: &mut Client, id: &str, version: Version) {
+pub(crate) async fn increment(client: &mut Client, id: &str, version: Version) {
     while !matches!(try_increment(client, id, version).await, Ok(true)) {
         time::sleep(Duration::from_millis(200)).await;
     }
@@ -34,7 +34,7 @@ async fn try_increment(client: &mut Client, id: &str, version: Version) -> Resul
 }
 
 /// Returns the counter and its mod revision.
-pub async fn read(client: &mut Client) -> Result<(u64, i64), Error> {
+pub(crate) async fn read(client: &mut Client) -> Result<(u64, i64), Error> {
     let response = client.get("counter", None).await?;
     let Some(kv) = response.kvs().first() else { return Ok((0, 0)) };
     Ok((kv.value_str()?.parse().expect("the counter is a number"), kv.mod_revision()))

@@ -10,7 +10,7 @@ use etcd_client::{Client, Compare, CompareOp, Error, LockOptions, Txn, TxnOp};
 use super::{Version, time};
 
 /// Returns a number that no other call returns. `ttl` is in seconds.
-pub async fn next_invoice(client: &mut Client, ttl: u16, version: Version) -> u64 {
+pub(crate) async fn next_invoice(client: &mut Client, ttl: u16, version: Version) -> u64 {
     loop {
         if let Ok(Some(number)) = with_lease(client, ttl, version).await {
             return number;

@@ -14,7 +14,7 @@ const PREFIX: &str = "services/";
 
 /// A local copy of the registered services.
 #[derive(Default)]
-pub struct Registry {
+pub(crate) struct Registry {
     pub services: BTreeSet<String>,
     /// The revision of `services`, or `None` if they must be listed.
     revision: Option<i64>,
@@ -22,7 +22,7 @@ pub struct Registry {
 
 impl Registry {
     /// Follows all changes until the service `key` is registered.
-    pub async fn wait_for(&mut self, client: &mut Client, key: &str, version: Version) {
+    pub(crate) async fn wait_for(&mut self, client: &mut Client, key: &str, version: Version) {
         while !self.services.contains(key) {
             let result = match self.revision {
                 None => self.list(client).await,
@@ -35,7 +35,7 @@ impl Registry {
     }
 
     /// Replaces the copy with the current services.
-    pub async fn list(&mut self, client: &mut Client) -> Result<(), Error> {
+    pub(crate) async fn list(&mut self, client: &mut Client) -> Result<(), Error> {
         let response = client.get(PREFIX, Some(GetOptions::new().with_prefix())).await?;
         let keys = response.kvs().iter().map(|kv| kv.key_str().map(str::to_owned));
         self.services = keys.collect::<Result<_, _>>()?;

@@ -20,18 +20,18 @@ type Result<T> = std::result::Result<T, Status>;
 type Duplex<Q, R> = (mpsc::UnboundedSender<Q>, Streaming<R>);
 
 #[derive(Clone)]
-pub struct Client {
+pub(crate) struct Client {
     pub channel: Channel,
     pub needs_leader: bool,
     pub deadline: Option<Duration>,
 }
 
 impl Client {
-    pub fn new(channel: Channel) -> Self {
+    pub(crate) fn new(channel: Channel) -> Self {
         Self { channel, needs_leader: false, deadline: None }
     }
 
-    pub async fn open<Q, R>(&self, path: &'static str, first: Q) -> Result<Duplex<Q, R>>
+    pub(crate) async fn open<Q, R>(&self, path: &'static str, first: Q) -> Result<Duplex<Q, R>>
     where
         Q: Message + 'static,
         R: Message + Default + 'static,
@@ -47,7 +47,7 @@ impl Client {
         Ok((sender, grpc.streaming(request, path, ProstCodec::default()).await?.into_inner()))
     }
 
-    pub async fn call<R: Message + Default + 'static>(
+    pub(crate) async fn call<R: Message + Default + 'static>(
         &self,
         path: &'static str,
         request: impl Message + 'static,
@@ -58,36 +58,40 @@ impl Client {
         Ok(response)
     }
 
-    pub async fn put(&self, key: &str, value: &str, lease: i64) -> Result<PutResponse> {
+    pub(crate) async fn put(&self, key: &str, value: &str, lease: i64) -> Result<PutResponse> {
         let put = PutRequest { key: bytes(key), value: bytes(value), lease, ..Default::default() };
         self.call("/etcdserverpb.KV/Put", put).await
     }
 
-    pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+    pub(crate) async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         self.call("/etcdserverpb.KV/Range", request).await
     }
 
-    pub async fn keys(&self) -> Result<Vec<Bytes>> {
+    pub(crate) async fn keys(&self) -> Result<Vec<Bytes>> {
         Ok(self.range(everything()).await?.kvs.into_iter().map(|kv| kv.key).collect())
     }
 
-    pub async fn grant(&self, id: i64, ttl: i64) -> Result<LeaseGrantResponse> {
+    pub(crate) async fn grant(&self, id: i64, ttl: i64) -> Result<LeaseGrantResponse> {
         self.call("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest { id, ttl }).await
     }
 
-    pub async fn keep_alive(
+    pub(crate) async fn keep_alive(
         &self,
         id: i64,
     ) -> Result<Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>> {
         self.open("/etcdserverpb.Lease/LeaseKeepAlive", LeaseKeepAliveRequest { id }).await
     }
 
-    pub async fn lock(&self, lease: i64) -> Result<LockResponse> {
+    pub(crate) async fn lock(&self, lease: i64) -> Result<LockResponse> {
         self.call("/v3lockpb.Lock/Lock", LockRequest { name: "lock".into(), lease }).await
     }
 
     /// Watches a key on a half-closed stream.
-    pub async fn watch(&self, key: &str, start_revision: i64) -> Result<Streaming<WatchResponse>> {
+    pub(crate) async fn watch(
+        &self,
+        key: &str,
+        start_revision: i64,
+    ) -> Result<Streaming<WatchResponse>> {
         let create = WatchCreateRequest { key: bytes(key), start_revision, ..Default::default() };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let (_, mut responses) = self.open("/etcdserverpb.Watch/Watch", request).await?;
@@ -96,16 +100,16 @@ impl Client {
     }
 }
 
-pub fn everything() -> RangeRequest {
+pub(crate) fn everything() -> RangeRequest {
     RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() }
 }
 
-pub async fn next<T>(stream: &mut Streaming<T>) -> Result<T> {
+pub(crate) async fn next<T>(stream: &mut Streaming<T>) -> Result<T> {
     Ok(stream.message().await?.expect("the stream has another message"))
 }
 
 #[track_caller]
-pub fn assert_fails<T>(result: Result<T>, code: Code, message: &str) {
+pub(crate) fn assert_fails<T>(result: Result<T>, code: Code, message: &str) {
     let status = result.err().expect("the call fails");
     assert!(status.code() == code && status.message().contains(message), "{status:?}");
 }

@@ -11,14 +11,14 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::chaos;
 
-pub struct Served {
+pub(crate) struct Served {
     process: Child,
     pub urls: Vec<String>,
     faults: Arc<Mutex<String>>,
 }
 
 impl Served {
-    pub fn start(flags: &str) -> Self {
+    pub(crate) fn start(flags: &str) -> Self {
         let mut process = chaos(flags).stdout(Stdio::piped()).spawn().expect("the binary exists");
         let (mut stdout, mut line) =
             (BufReader::new(process.stdout.take().expect("it is piped")), String::new());
@@ -35,15 +35,15 @@ impl Served {
     }
 
     /// Returns what it has printed after the endpoints.
-    pub fn faults(&self) -> String {
+    pub(crate) fn faults(&self) -> String {
         self.faults.lock().expect("no thread panics with it").clone()
     }
 
-    pub fn channel(&self, member: usize) -> Channel {
+    pub(crate) fn channel(&self, member: usize) -> Channel {
         Endpoint::from_shared(self.urls[member].clone()).expect("it is a URL").connect_lazy()
     }
 
-    pub fn socket(&self, request: &[u8]) -> TcpStream {
+    pub(crate) fn socket(&self, request: &[u8]) -> TcpStream {
         let mut socket = TcpStream::connect(&self.urls[0]["http://".len()..]).expect("it listens");
         socket.set_read_timeout(Some(Duration::from_secs(180))).expect("the timeout is valid");
         socket.write_all(request).expect("the buffer is empty");

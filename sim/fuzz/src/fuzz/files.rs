@@ -14,33 +14,33 @@ use std::time::Duration;
 
 const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-pub struct Files {
+pub(crate) struct Files {
     name: &'static str,
     directory: PathBuf,
 }
 
 /// The file that holds the current input.
-pub struct Running(File);
+pub(crate) struct Running(File);
 
 impl Files {
-    pub fn of(name: &'static str) -> Self {
+    pub(crate) fn of(name: &'static str) -> Self {
         Self { name, directory: Path::new(WORKSPACE).join("target/reached/fuzz").join(name) }
     }
 
     /// Loads the inputs saved by earlier searches.
-    pub fn corpus(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn corpus(&self) -> Vec<Vec<u8>> {
         let Ok(files) = fs::read_dir(self.directory.join("corpus")) else { return Vec::new() };
         let mut paths: Vec<PathBuf> = files.flatten().map(|file| file.path()).collect();
         paths.sort_unstable();
         paths.iter().map(|path| read(path)).collect()
     }
 
-    pub fn add_to_corpus(&self, input: &[u8]) {
+    pub(crate) fn add_to_corpus(&self, input: &[u8]) {
         self.write("corpus", input);
     }
 
     /// Saves a failing input, and returns the failure message.
-    pub fn report(&self, input: &[u8], failure: &str) -> String {
+    pub(crate) fn report(&self, input: &[u8], failure: &str) -> String {
         let file = self.write("found", input);
         let file = file.canonicalize().unwrap_or(file);
         let file = file.to_string_lossy();
@@ -52,20 +52,20 @@ impl Files {
         )
     }
 
-    pub fn running(&self) -> Running {
+    pub(crate) fn running(&self) -> Running {
         fs::create_dir_all(&self.directory).expect("a directory for the inputs");
         let file = File::create(self.directory.join("running"));
         Running(file.expect("a file for the input that is read"))
     }
 
     /// Returns how long the current input has been running.
-    pub fn running_for(&self) -> Option<Duration> {
+    pub(crate) fn running_for(&self) -> Option<Duration> {
         let written = fs::metadata(self.directory.join("running")).ok()?.modified().ok()?;
         written.elapsed().ok()
     }
 
     /// Removes the `running` file, and returns the input that it held, if any.
-    pub fn take_running_input(&self) -> Option<Vec<u8>> {
+    pub(crate) fn take_running_input(&self) -> Option<Vec<u8>> {
         let file = self.directory.join("running");
         let bytes = fs::read(&file).ok()?;
         fs::remove_file(&file).expect("a file of this target");
@@ -84,14 +84,14 @@ impl Files {
 }
 
 impl Running {
-    pub fn set(&self, input: &[u8]) {
+    pub(crate) fn set(&self, input: &[u8]) {
         let length = (input.len() as u64).to_le_bytes();
         let written = self.0.write_all_at(&[&length, input].concat(), 0);
         written.expect("the input that is read can be written");
     }
 }
 
-pub fn read(file: &Path) -> Vec<u8> {
+pub(crate) fn read(file: &Path) -> Vec<u8> {
     fs::read(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
@@ -103,7 +103,7 @@ fn hash(bytes: &[u8]) -> u64 {
 }
 
 /// Returns this thread's CPU time, or the wall time elapsed if that is unavailable.
-pub fn cpu_time(since: std::time::Instant) -> Duration {
+pub(crate) fn cpu_time(since: std::time::Instant) -> Duration {
     let stats = fs::read_to_string("/proc/thread-self/schedstat");
     let nanoseconds = stats.and_then(|text| {
         let first = text.split(' ').next().and_then(|word| word.parse().ok());

@@ -20,7 +20,7 @@ const BOUNDARY_VALUES: [u64; 12] = [
 ];
 
 /// A `SplitMix64` pseudorandom number generator.
-pub struct Random(pub u64);
+pub(crate) struct Random(pub u64);
 
 impl Random {
     fn next(&mut self) -> u64 {
@@ -31,7 +31,7 @@ impl Random {
     }
 
     /// Returns a number below `bound`, or 0 if `bound` is 0.
-    pub fn below(&mut self, bound: usize) -> usize {
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
         (self.next() % (bound.max(1) as u64)) as usize
     }
 
@@ -48,7 +48,7 @@ impl Random {
 }
 
 /// Applies one to eight mutations, splicing from `other` and from the dictionary `words`.
-pub fn mutate(input: &mut Vec<u8>, other: &[u8], words: &[Vec<u8>], random: &mut Random) {
+pub(crate) fn mutate(input: &mut Vec<u8>, other: &[u8], words: &[Vec<u8>], random: &mut Random) {
     for _ in 0..1 << random.below(4) {
         mutate_once(input, other, words, random);
     }

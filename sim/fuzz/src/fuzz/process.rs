@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use super::files::Files;
 
-pub const CHILD: &str = "FUZZ_CHILD";
+pub(crate) const CHILD: &str = "FUZZ_CHILD";
 
 /// An input that takes longer is reported as a hang.
 const INPUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fuzzes a target in a child process, and panics if it fails.
-pub fn search(name: &'static str, files: &Files) {
+pub(crate) fn search(name: &'static str, files: &Files) {
     drop(files.take_running_input()); // Clean up after an interrupted search.
     let program = env::current_exe().expect("the path of this test");
     let mut command = Command::new(program);

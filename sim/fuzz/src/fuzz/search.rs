@@ -13,7 +13,7 @@ use crate::{Reached, is_counting, memory};
 const BASE_MEMORY_LIMIT: usize = 4 << 20;
 const MAX_MINIMIZE_ATTEMPTS: usize = 3000;
 
-pub struct Search<'a, Read> {
+pub(crate) struct Search<'a, Read> {
     fuzz: &'a Fuzz,
     read: &'a Read,
     files: Option<(Files, Running)>,
@@ -25,7 +25,7 @@ pub struct Search<'a, Read> {
 
 impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
     /// Creates a search that saves its corpus in `files`, if given.
-    pub fn new(fuzz: &'a Fuzz, read: &'a Read, files: Option<Files>) -> Self {
+    pub(crate) fn new(fuzz: &'a Fuzz, read: &'a Read, files: Option<Files>) -> Self {
         let files = files.map(|files| {
             let running = files.running();
             (files, running)
@@ -35,7 +35,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
     }
 
     /// Runs the seeds, and then this many mutated inputs.
-    pub fn run_iterations(mut self, inputs: usize) {
+    pub(crate) fn run_iterations(mut self, inputs: usize) {
         self.begin();
         for _ in 0..inputs {
             self.try_next();
@@ -43,7 +43,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
     }
 
     /// Fuzzes for `seconds` of CPU time.
-    pub fn run(mut self, seconds: u64) {
+    pub(crate) fn run(mut self, seconds: u64) {
         assert!(is_counting(), "this build counts nothing: use make fuzz");
         let start = Instant::now();
         self.begin();

@@ -14,19 +14,19 @@ const BUDGET_FACTOR: u64 = 10;
 const EARLY_ENTRIES: u64 = 60;
 
 #[derive(Debug, Default)]
-pub struct CalmChecker {
+pub(crate) struct CalmChecker {
     leader: Option<(NodeId, u64)>,
     early_bytes: usize,
 }
 
 /// Ten times what the Python solution sends: a message and a response per follower, for each
 /// heartbeat and each request.
-pub fn budget(plan: &Plan) -> u64 {
+pub(crate) fn budget(plan: &Plan) -> u64 {
     let rounds = CALM_DURATION / REFERENCE_HEARTBEAT + plan.requests.len() as u64;
     BUDGET_FACTOR * 2 * u64::from(plan.nodes - 1) * rounds
 }
 
-pub fn check_budget(plan: &Plan, now: Millis, messages: u64) -> Check {
+pub(crate) fn check_budget(plan: &Plan, now: Millis, messages: u64) -> Check {
     if plan.stage < Stage::Replication || messages <= budget(plan) {
         return Ok(());
     }
@@ -39,7 +39,7 @@ pub fn check_budget(plan: &Plan, now: Millis, messages: u64) -> Check {
 }
 
 impl CalmChecker {
-    pub fn check_leader(&mut self, now: Millis, reports: &[(NodeId, &Report)]) -> Check {
+    pub(crate) fn check_leader(&mut self, now: Millis, reports: &[(NodeId, &Report)]) -> Check {
         if now < ELECTED_BY {
             return Ok(());
         }
@@ -62,7 +62,7 @@ impl CalmChecker {
     }
 
     /// The student designs the disk's format, so only its growth can be judged.
-    pub fn check_disk(&mut self, node: NodeId, commit: u64, bytes: usize) -> Check {
+    pub(crate) fn check_disk(&mut self, node: NodeId, commit: u64, bytes: usize) -> Check {
         if commit <= EARLY_ENTRIES {
             self.early_bytes = self.early_bytes.max(bytes);
         }

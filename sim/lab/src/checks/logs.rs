@@ -12,7 +12,7 @@ use crate::stage::Stage;
 const MODULUS: u64 = 1_000_003;
 
 /// One step of one node.
-pub struct Step<'a> {
+pub(crate) struct Step<'a> {
     pub node: NodeId,
     pub now: Millis,
     /// The default report for the first step of a process.
@@ -21,7 +21,7 @@ pub struct Step<'a> {
 }
 
 #[derive(Debug)]
-pub struct LogChecker {
+pub(crate) struct LogChecker {
     stage: Stage,
     leaders: BTreeMap<u64, NodeId>,
     /// Every entry that was ever reported, by index and term.
@@ -52,25 +52,25 @@ struct Committed {
 }
 
 impl LogChecker {
-    pub fn new(stage: Stage) -> Self {
+    pub(crate) fn new(stage: Stage) -> Self {
         let (leaders, seen, committed, applied) = Default::default();
         Self { stage, leaders, seen, committed, applied }
     }
 
-    pub fn commit_index(&self) -> u64 {
+    pub(crate) fn commit_index(&self) -> u64 {
         self.committed.len() as u64
     }
 
-    pub fn applied(&self, node: NodeId) -> u64 {
+    pub(crate) fn applied(&self, node: NodeId) -> u64 {
         self.applied.get(&node).copied().unwrap_or(0)
     }
 
-    pub fn on_start(&mut self, node: NodeId) {
+    pub(crate) fn on_start(&mut self, node: NodeId) {
         self.applied.remove(&node);
     }
 
     /// Checks for real damage.
-    pub fn check_safety(&mut self, step: &Step<'_>, changes: &[Change]) -> Check {
+    pub(crate) fn check_safety(&mut self, step: &Step<'_>, changes: &[Change]) -> Check {
         let Step { node, before, after, .. } = *step;
         if after.is_leader()
             && let first = *self.leaders.entry(after.term).or_insert(node)
@@ -170,7 +170,7 @@ impl LogChecker {
     }
 
     /// Checks the rules that prevent damage.
-    pub fn check_rules(&mut self, step: &Step<'_>) -> Check {
+    pub(crate) fn check_rules(&mut self, step: &Step<'_>) -> Check {
         let Step { node, before, after, .. } = *step;
         if after.term < before.term {
             return Property::TermOrder
@@ -242,7 +242,7 @@ impl LogChecker {
         Ok(())
     }
 
-    pub fn check_leader(&self, node: NodeId, report: &Report) -> Check {
+    pub(crate) fn check_leader(&self, node: NodeId, report: &Report) -> Check {
         let mut earlier =
             (1..).zip(&self.committed).filter(|(_, entry)| entry.in_term < report.term);
         let Some((index, entry)) =
@@ -262,7 +262,10 @@ impl LogChecker {
 
     /// Finds a node that lacks the last committed entry, although a majority would vote for it.
     /// Returns it, followed by its possible voters. `reports` must be those of all voters.
-    pub fn find_threat(&self, reports: &[(NodeId, &Report)]) -> Option<(Vec<NodeId>, Check)> {
+    pub(crate) fn find_threat(
+        &self,
+        reports: &[(NodeId, &Report)],
+    ) -> Option<(Vec<NodeId>, Check)> {
         let (index, entry) = (self.commit_index(), self.committed.last()?);
         reports.iter().filter(|(_, report)| entry.is_missing_from(index, report)).find_map(|(node, report)| {
             let is_voter = |(id, other): &&(NodeId, &Report)| id != node && other.last() <= report.last();
@@ -284,7 +287,7 @@ impl LogChecker {
     }
 
     /// Checks a successful reply to a proposal.
-    pub fn check_reply(&self, node: NodeId, command: u64, result: &Json) -> Check {
+    pub(crate) fn check_reply(&self, node: NodeId, command: u64, result: &Json) -> Check {
         let is_command = |entry: &&Committed| entry.command.as_str().parse() == Ok(command);
         let sums = Vec::from_iter(self.committed.iter().filter(is_command).map(|entry| entry.sum));
         let Some(expected) = sums.first() else {

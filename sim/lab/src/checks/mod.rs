@@ -1,22 +1,22 @@
 //! The properties that the lab checks. The checkers only observe, and know nothing of the messages.
 
-pub mod calm;
-pub mod logs;
-pub mod reads;
+pub(crate) mod calm;
+pub(crate) mod logs;
+pub(crate) mod reads;
 
 /// A failed check.
 #[derive(Clone, Debug)]
-pub struct Violation {
+pub(crate) struct Violation {
     pub property: Property,
     pub what: String,
     /// The log entry that it concerns.
     pub index: Option<u64>,
 }
 
-pub type Check = Result<(), Violation>;
+pub(crate) type Check = Result<(), Violation>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Property {
+pub(crate) enum Property {
     ElectionSafety,
     StateMachineSafety,
     Acknowledgment,
@@ -42,7 +42,7 @@ pub enum Property {
 }
 
 /// How the summary introduces a property.
-pub struct Description {
+pub(crate) struct Description {
     pub name: &'static str,
     /// The part of the Raft paper, or of the handout.
     pub source: &'static str,
@@ -50,15 +50,15 @@ pub struct Description {
 }
 
 impl Property {
-    pub fn fails(self, what: String) -> Check {
+    pub(crate) fn fails(self, what: String) -> Check {
         Err(Violation { property: self, what, index: None })
     }
 
-    pub fn fails_at(self, index: u64, what: String) -> Check {
+    pub(crate) fn fails_at(self, index: u64, what: String) -> Check {
         Err(Violation { property: self, what, index: Some(index) })
     }
 
-    pub fn is_rule(self) -> bool {
+    pub(crate) fn is_rule(self) -> bool {
         use Property::*;
         matches!(
             self,
@@ -71,7 +71,7 @@ impl Property {
         )
     }
 
-    pub fn describe(self) -> Description {
+    pub(crate) fn describe(self) -> Description {
         let (name, source, expected) = match self {
             Self::ElectionSafety => {
                 ("Election Safety", "§5.2, Figure 3", "At most one leader is elected in a term.")

@@ -9,10 +9,10 @@ use super::{Check, Property};
 use crate::protocol::{Json, NodeId, excerpt};
 
 /// Orders the clients' events, also within one millisecond.
-pub type Moment = u64;
+pub(crate) type Moment = u64;
 
 #[derive(Debug, Default)]
-pub struct ReadChecker {
+pub(crate) struct ReadChecker {
     clock: Moment,
     appends: BTreeMap<u64, Append>,
     reads: Vec<Read>,
@@ -34,24 +34,24 @@ struct Read {
 }
 
 impl ReadChecker {
-    pub fn now(&mut self) -> Moment {
+    pub(crate) fn now(&mut self) -> Moment {
         self.clock += 1;
         self.clock
     }
 
-    pub fn begin_append(&mut self, key: &'static str, number: u64) {
+    pub(crate) fn begin_append(&mut self, key: &'static str, number: u64) {
         let began = self.now();
         self.appends.insert(number, Append { key, began, finished: None });
     }
 
-    pub fn finish_append(&mut self, number: u64) {
+    pub(crate) fn finish_append(&mut self, number: u64) {
         let now = self.now();
         if let Some(append) = self.appends.get_mut(&number) {
             append.finished.get_or_insert(now);
         }
     }
 
-    pub fn finish_read(
+    pub(crate) fn finish_read(
         &mut self,
         node: NodeId,
         number: u64,

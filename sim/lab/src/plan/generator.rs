@@ -17,7 +17,7 @@ struct Generator {
 }
 
 impl Plan {
-    pub fn generate(stage: Stage, seed: u64) -> Self {
+    pub(crate) fn generate(stage: Stage, seed: u64) -> Self {
         let rng = KeyedRng::new(seed).of(stage.number());
         let sizes: &[u8] =
             if stage == Stage::Membership { &[3, 4, 4] } else { &[3, 3, 3, 4, 5, 5] };

@@ -10,13 +10,13 @@ use crate::protocol::{Millis, NodeId};
 use crate::stage::Stage;
 
 /// How long a calm run lasts before the usual checks of progress.
-pub const CALM_DURATION: Millis = 5000;
+pub(crate) const CALM_DURATION: Millis = 5000;
 /// The clients that retry their requests, in stages 5 and 6.
-pub const CLIENTS: u64 = 3;
-pub const KEYS: [&str; 2] = ["x", "y"];
+pub(crate) const CLIENTS: u64 = 3;
+pub(crate) const KEYS: [&str; 2] = ["x", "y"];
 
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub stage: Stage,
     pub seed: u64,
     pub nodes: NodeId,
@@ -28,7 +28,7 @@ pub struct Plan {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Fault {
+pub(crate) struct Fault {
     pub number: u64,
     /// When it begins, or begins to wait for its trigger.
     pub at: Millis,
@@ -39,7 +39,7 @@ pub struct Fault {
 
 /// Chooses a fault's node and moment from what the nodes report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Aim {
+pub(crate) enum Aim {
     AnyNode,
     Follower,
     Leader,
@@ -53,7 +53,7 @@ pub enum Aim {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FaultKind {
+pub(crate) enum FaultKind {
     /// Cuts off the node, possibly with others, up to half of all nodes.
     Isolate {
         with_minority: bool,
@@ -93,14 +93,14 @@ pub enum FaultKind {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Request {
+pub(crate) struct Request {
     pub number: u64,
     pub at: Millis,
     pub kind: RequestKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RequestKind {
+pub(crate) enum RequestKind {
     Propose,
     Append { client: u64, key: &'static str },
     Get { client: u64, key: &'static str },
@@ -110,34 +110,34 @@ pub enum RequestKind {
 
 /// One thing that shrinking can remove.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Part {
+pub(crate) enum Part {
     Fault(u64),
     Request(u64),
 }
 
 /// What remains of a seed's plan, written as `n3,f2,r7`: three nodes, fault 2 and request 7.
 #[derive(Clone, Debug)]
-pub struct Keep {
+pub(crate) struct Keep {
     pub nodes: NodeId,
     pub parts: BTreeSet<Part>,
 }
 
 impl Plan {
     /// Returns the parts that are due by `end`, faults first.
-    pub fn parts_until(&self, end: Millis) -> Vec<Part> {
+    pub(crate) fn parts_until(&self, end: Millis) -> Vec<Part> {
         let faults = self.faults.iter().filter(|it| it.at <= end).map(|it| Part::Fault(it.number));
         let requests = self.requests.iter().filter(|it| it.at <= end);
         faults.chain(requests.map(|it| Part::Request(it.number))).collect()
     }
 
-    pub fn reduced(&self, keep: &Keep) -> Self {
+    pub(crate) fn reduced(&self, keep: &Keep) -> Self {
         let mut plan = Self { nodes: keep.nodes, ..self.clone() };
         plan.faults.retain(|fault| keep.parts.contains(&Part::Fault(fault.number)));
         plan.requests.retain(|request| keep.parts.contains(&Part::Request(request.number)));
         plan
     }
 
-    pub fn size(&self) -> String {
+    pub(crate) fn size(&self) -> String {
         let count = |number: usize, noun: &str| {
             format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
         };

@@ -10,7 +10,7 @@ use crate::stage::Stage;
 const VERSION: u64 = 1;
 
 #[derive(Clone, Debug)]
-pub enum Input {
+pub(crate) enum Input {
     Start {
         stage: Stage,
         id: NodeId,
@@ -32,7 +32,7 @@ pub enum Input {
 }
 
 #[derive(Clone, Debug)]
-pub struct Message {
+pub(crate) struct Message {
     pub from: NodeId,
     pub to: NodeId,
     pub body: Json,
@@ -43,7 +43,7 @@ pub struct Message {
 
 /// What a client asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Operation {
+pub(crate) enum Operation {
     Propose(u64),
     /// Appends the number and a comma.
     Append(&'static str, u64),
@@ -54,7 +54,7 @@ pub enum Operation {
 
 impl Input {
     /// Returns the line, without its line feed.
-    pub fn encode(&self, now: Millis) -> String {
+    pub(crate) fn encode(&self, now: Millis) -> String {
         let (kind, fields) = match self {
             Self::Start { stage, id, nodes, seed, disk } => {
                 let (stage, nodes, disk) =

@@ -10,33 +10,33 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-pub use self::input::{Input, Message, Operation};
-pub use self::output::{Change, Outputs, Reply, Timer, Write};
-pub use self::report::{Entry, Report, Role};
+pub(crate) use self::input::{Input, Message, Operation};
+pub(crate) use self::output::{Change, Outputs, Reply, Timer, Write};
+pub(crate) use self::report::{Entry, Report, Role};
 
-pub type NodeId = u8;
+pub(crate) type NodeId = u8;
 /// A time, or a duration, in simulated milliseconds.
-pub type Millis = u64;
+pub(crate) type Millis = u64;
 
-pub const MAX_NODES: NodeId = 9;
+pub(crate) const MAX_NODES: NodeId = 9;
 /// The applied entries that a log may hold, from stage 4 on.
-pub const LOG_LIMIT: u64 = 10;
+pub(crate) const LOG_LIMIT: u64 = 10;
 
 /// A JSON value that the student has designed. The lab mostly passes it on without parsing it.
 #[derive(Clone, Debug)]
-pub struct Json(Rc<str>);
+pub(crate) struct Json(Rc<str>);
 
 impl Json {
-    pub fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         Self(text.into())
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Returns `null` for a value that is nested too deeply to parse.
-    pub fn value(&self) -> Value {
+    pub(crate) fn value(&self) -> Value {
         serde_json::from_str(&self.0).unwrap_or_default()
     }
 }
@@ -61,7 +61,7 @@ impl<'de> Deserialize<'de> for Json {
 }
 
 /// Shortens a student's text for display, and escapes what would drive a terminal.
-pub fn excerpt(text: &str, max_chars: usize) -> String {
+pub(crate) fn excerpt(text: &str, max_chars: usize) -> String {
     let mut short = String::new();
     for (count, character) in text.chars().enumerate() {
         if count == max_chars {

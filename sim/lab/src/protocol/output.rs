@@ -15,7 +15,7 @@ const NUMBER: &str = "an integer that is not negative";
 
 /// Everything that a node has done in response to one input.
 #[derive(Debug, Default)]
-pub struct Outputs {
+pub(crate) struct Outputs {
     pub sends: Vec<(NodeId, Json)>,
     pub timers: BTreeMap<String, Timer>,
     pub writes: Vec<Write>,
@@ -25,13 +25,13 @@ pub struct Outputs {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Timer {
+pub(crate) struct Timer {
     pub min: Millis,
     pub max: Millis,
 }
 
 #[derive(Debug)]
-pub struct Write {
+pub(crate) struct Write {
     pub id: u64,
     /// `null` deletes a key.
     pub values: BTreeMap<String, Json>,
@@ -39,13 +39,13 @@ pub struct Write {
 
 /// A change of the node's state machine.
 #[derive(Debug)]
-pub enum Change {
+pub(crate) enum Change {
     Apply { index: u64, command: Json },
     Restore { index: u64, state: Json },
 }
 
 #[derive(Debug)]
-pub struct Reply {
+pub(crate) struct Reply {
     pub id: u64,
     pub is_ok: bool,
     pub result: Json,
@@ -56,12 +56,12 @@ struct Fields<'a>(BTreeMap<String, &'a RawValue>);
 
 impl Outputs {
     /// Starts a step. What its last line omits stays as in `report`.
-    pub fn new(report: Report) -> Self {
+    pub(crate) fn new(report: Report) -> Self {
         Self { report, ..Self::default() }
     }
 
     /// Adds a line, and returns whether it ends the step.
-    pub fn add(&mut self, line: &str) -> Result<bool, String> {
+    pub(crate) fn add(&mut self, line: &str) -> Result<bool, String> {
         let mut fields = Fields(serde_json::from_str(line).map_err(|error| {
             format!("it is not one JSON object ({error}); print to stderr for debugging")
         })?);
@@ -102,7 +102,7 @@ impl Outputs {
     }
 
     /// Removes any order that may come from iterating over a hash map.
-    pub fn sort(&mut self) {
+    pub(crate) fn sort(&mut self) {
         self.sends.sort_by_key(|(to, _)| *to);
         self.replies.sort_by_key(|reply| reply.id);
     }

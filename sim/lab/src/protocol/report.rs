@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{Json, excerpt};
 
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Report {
+pub(crate) struct Report {
     pub term: u64,
     pub role: Role,
     pub commit: u64,
@@ -19,7 +19,7 @@ pub struct Report {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Role {
+pub(crate) enum Role {
     #[default]
     Follower,
     Candidate,
@@ -28,20 +28,20 @@ pub enum Role {
 
 /// Positions are ordered as §5.4.1 orders logs: by term, and then by index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Deserialize)]
-pub struct Position {
+pub(crate) struct Position {
     pub term: u64,
     pub index: u64,
 }
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub term: u64,
     #[serde(default)]
     pub command: Json,
 }
 
 impl Role {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Follower => "follower",
             Self::Candidate => "candidate",
@@ -51,25 +51,25 @@ impl Role {
 }
 
 impl Report {
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.role == Role::Leader
     }
 
-    pub fn last(&self) -> Position {
+    pub(crate) fn last(&self) -> Position {
         let index = self.snapshot.index + self.log.len() as u64;
         Position { index, term: self.log.last().map_or(self.snapshot.term, |entry| entry.term) }
     }
 
-    pub fn entry(&self, index: u64) -> Option<&Entry> {
+    pub(crate) fn entry(&self, index: u64) -> Option<&Entry> {
         self.log.get(usize::try_from(index.checked_sub(self.snapshot.index + 1)?).ok()?)
     }
 
     /// Returns the entries with their indexes.
-    pub fn entries(&self) -> impl Iterator<Item = (u64, &Entry)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, &Entry)> {
         (self.snapshot.index + 1..).zip(self.log.iter())
     }
 
-    pub fn has_same_log(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_log(&self, other: &Self) -> bool {
         self.snapshot == other.snapshot
             && (Rc::ptr_eq(&self.log, &other.log) || self.log == other.log)
     }
@@ -77,7 +77,7 @@ impl Report {
 
 impl Json {
     /// Describes a command in a few characters, for a table.
-    pub fn brief(&self) -> String {
+    pub(crate) fn brief(&self) -> String {
         let text = match self.value() {
             Value::Null => "-".to_owned(),
             // Most students put the request, or a list of nodes, into the log.

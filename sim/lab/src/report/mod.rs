@@ -5,12 +5,12 @@ mod story;
 
 use quorate_timeline::{Log, table};
 
-pub use self::page::page;
+pub(crate) use self::page::page;
 use crate::checks::{Description, Property};
 use crate::run::{Finding, Outcome};
 
 /// Returns the summary, without its first and last lines.
-pub fn summary(outcome: &Outcome, failure: &Finding) -> String {
+pub(crate) fn summary(outcome: &Outcome, failure: &Finding) -> String {
     let mut text = format!("What happened, in ms:\n{}", story::tell(outcome, failure));
     if let Some(cause) = &outcome.cause {
         text += &describe("First, a rule was broken", cause, outcome);

@@ -15,7 +15,7 @@ const MAX_BODY_CHARS: usize = 600;
 const MAX_RECORDS: usize = 100_000;
 
 /// `replay` is the command that repeats the run.
-pub fn page(plan: &Plan, outcome: &Outcome, replay: &str) -> String {
+pub(crate) fn page(plan: &Plan, outcome: &Outcome, replay: &str) -> String {
     let mut story = Story::new(outcome.machines.into());
     let mut reports = BTreeMap::<NodeId, Report>::new();
     let records = &outcome.trace.records;

@@ -40,7 +40,7 @@ enum Importance {
     Always,
 }
 
-pub fn tell(outcome: &Outcome, failure: &Finding) -> String {
+pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
     let mut paragraphs =
         paragraphs(outcome, failure.violation.property == Property::ElectionSafety);
     let is_stuck = matches!(

@@ -25,7 +25,7 @@ const ONCE: u64 = CLIENTS + 2;
 const FIRST_EXTRA: u64 = 500;
 
 #[derive(Debug)]
-pub struct Clients {
+pub(crate) struct Clients {
     rng: KeyedRng,
     stage: Stage,
     is_calm: bool,
@@ -63,7 +63,7 @@ struct Call {
 }
 
 impl Clients {
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         Self {
             rng: KeyedRng::new(plan.seed).named("clients"),
             stage: plan.stage,
@@ -81,12 +81,12 @@ impl Clients {
         }
     }
 
-    pub fn has_planned_requests(&self) -> bool {
+    pub(crate) fn has_planned_requests(&self) -> bool {
         !self.planned.is_empty()
     }
 
     /// Describes a request that a session is still retrying.
-    pub fn unfinished(&self) -> Option<String> {
+    pub(crate) fn unfinished(&self) -> Option<String> {
         let number = self
             .sessions
             .values()
@@ -96,16 +96,16 @@ impl Clients {
     }
 
     /// Returns the number of nodes that the operator has started.
-    pub fn machines(&self) -> NodeId {
+    pub(crate) fn machines(&self) -> NodeId {
         self.last_node
     }
 
-    pub fn joining(&self) -> Option<NodeId> {
+    pub(crate) fn joining(&self) -> Option<NodeId> {
         self.changing(ADDER)
     }
 
     /// Whether a node's removal has succeeded, or with `is_pending`, is in progress.
-    pub fn is_removed(&self, node: NodeId, is_pending: bool) -> bool {
+    pub(crate) fn is_removed(&self, node: NodeId, is_pending: bool) -> bool {
         (!self.members.contains(&node) && self.joining() != Some(node))
             || (is_pending && self.changing(REMOVER) == Some(node))
     }
@@ -118,13 +118,13 @@ impl Clients {
     }
 
     /// Drops the requests that have not begun.
-    pub fn stop_plan(&mut self) {
+    pub(crate) fn stop_plan(&mut self) {
         self.planned.clear();
         self.sessions.values_mut().for_each(|session| session.queue.clear());
     }
 
     /// Reads every key, so that no lost or repeated append goes unseen.
-    pub fn read_everything(&mut self) {
+    pub(crate) fn read_everything(&mut self) {
         for (client, key) in (0..).zip(KEYS).filter(|_| self.stage >= Stage::KeyValue) {
             self.last_extra += 1;
             let request =
@@ -134,7 +134,7 @@ impl Clients {
     }
 
     /// Sends a new write to one node, from a client that does not retry.
-    pub fn write_once(&mut self, node: NodeId, trace: &mut Trace) {
+    pub(crate) fn write_once(&mut self, node: NodeId, trace: &mut Trace) {
         if self.stage > Stage::Elections {
             self.last_extra += 1;
             let number = self.last_extra;
@@ -150,7 +150,7 @@ impl Clients {
     }
 
     /// Begins and retries requests. They go only to the nodes in `reachable`.
-    pub fn poll(&mut self, hosts: &[Host], reachable: &[NodeId], trace: &mut Trace) {
+    pub(crate) fn poll(&mut self, hosts: &[Host], reachable: &[NodeId], trace: &mut Trace) {
         while let Some(request) = self.planned.pop_front_if(|request| request.at <= trace.now) {
             let client = match request.kind {
                 RequestKind::Append { client, .. } | RequestKind::Get { client, .. } => client,
@@ -236,7 +236,7 @@ impl Clients {
         self.outbox.push_back((node, Input::Request { id, number, client, seq, operation }));
     }
 
-    pub fn on_reply(
+    pub(crate) fn on_reply(
         &mut self,
         node: NodeId,
         reply: &Reply,

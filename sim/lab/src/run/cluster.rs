@@ -21,7 +21,7 @@ use crate::trace::{Record, Trace};
 const MAX_STEPS: u64 = 300_000;
 const MAX_BYTES: usize = 256 << 20;
 
-pub struct Cluster<'a> {
+pub(crate) struct Cluster<'a> {
     pub plan: &'a Plan,
     program: &'a Program,
     rng: KeyedRng,
@@ -39,7 +39,7 @@ pub struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    pub fn new(plan: &'a Plan, program: &'a Program) -> Self {
+    pub(crate) fn new(plan: &'a Plan, program: &'a Program) -> Self {
         Self {
             plan,
             program,
@@ -66,7 +66,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Starts the initial nodes, and any that the operator is adding.
-    pub fn start_new_nodes(&mut self) -> Result<(), Stop> {
+    pub(crate) fn start_new_nodes(&mut self) -> Result<(), Stop> {
         for id in self.hosts.len() as NodeId + 1..=self.clients.machines() {
             self.hosts.push(Host { id, ..Host::default() });
             self.start(id)?;
@@ -75,7 +75,7 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    pub fn handle(&mut self, event: Event) -> Result<(), Stop> {
+    pub(crate) fn handle(&mut self, event: Event) -> Result<(), Stop> {
         match event {
             Event::Start(node) => self.start(node),
             Event::Crash { node, down } => {
@@ -102,7 +102,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Carries out what the faults and the clients have decided.
-    pub fn flush(&mut self) -> Result<(), Stop> {
+    pub(crate) fn flush(&mut self) -> Result<(), Stop> {
         loop {
             for effect in std::mem::take(&mut self.faults.effects) {
                 match effect {
@@ -118,7 +118,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    pub fn start(&mut self, id: NodeId) -> Result<(), Stop> {
+    pub(crate) fn start(&mut self, id: NodeId) -> Result<(), Stop> {
         if self.is_up(id) || self.host(id).is_retired {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl<'a> Cluster<'a> {
         self.step(id, Input::Start { stage: *stage, id, nodes: *nodes, seed, disk })
     }
 
-    pub fn kill(&mut self, node: NodeId) {
+    pub(crate) fn kill(&mut self, node: NodeId) {
         let host = &mut self.hosts[usize::from(node) - 1];
         if host.process.take().is_some() {
             std::mem::take(&mut host.timers)

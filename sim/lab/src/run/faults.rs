@@ -11,13 +11,13 @@ const AIM_TIMEOUT: Millis = 1000;
 
 /// What a fault needs the run to do.
 #[derive(Debug)]
-pub enum Effect {
+pub(crate) enum Effect {
     Crash { node: NodeId, after: Millis, confirms: u64, down: Millis },
     Request(NodeId),
 }
 
 #[derive(Debug)]
-pub struct Faults {
+pub(crate) struct Faults {
     rng: KeyedRng,
     waiting: Vec<Fault>,
     active: Vec<Active>,
@@ -38,7 +38,7 @@ struct Active {
 
 /// The links that lose every message.
 #[derive(Clone, Debug)]
-pub enum Partition {
+pub(crate) enum Partition {
     /// Between this group and all other nodes.
     Around(Vec<NodeId>),
     Between(NodeId, Vec<NodeId>),
@@ -80,30 +80,30 @@ impl Partition {
 }
 
 impl Faults {
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         let (rng, waiting) = (KeyedRng::new(plan.seed).named("faults"), plan.faults.clone());
         Self { rng, waiting, active: Vec::new(), effects: Vec::new(), joining: None }
     }
 
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.waiting.is_empty() && self.active.is_empty()
     }
 
-    pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         let mut partitions = self.active.iter().filter_map(|it| it.partition.as_ref());
         from != to && partitions.any(|partition| partition.cuts(from, to))
     }
 
-    pub fn kinds(&self) -> impl Iterator<Item = FaultKind> {
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = FaultKind> {
         self.active.iter().filter_map(|it| it.kind)
     }
 
-    pub fn has(&self, kind: FaultKind) -> bool {
+    pub(crate) fn has(&self, kind: FaultKind) -> bool {
         self.kinds().any(|it| it == kind)
     }
 
     /// Ends the faults whose time is over, and begins those that need no trigger.
-    pub fn poll(&mut self, hosts: &[Host], trace: &mut Trace) {
+    pub(crate) fn poll(&mut self, hosts: &[Host], trace: &mut Trace) {
         let now = trace.now;
         self.end(trace, |active| active.until <= now);
         self.waiting.retain(|fault| now <= fault.at + AIM_TIMEOUT);
@@ -129,7 +129,7 @@ impl Faults {
     }
 
     /// Begins the first fault that waits for what a node has just done.
-    pub fn trigger(&mut self, aim: Aim, node: NodeId, hosts: &[Host], trace: &mut Trace) {
+    pub(crate) fn trigger(&mut self, aim: Aim, node: NodeId, hosts: &[Host], trace: &mut Trace) {
         let is_due = |fault: &Fault| fault.aim == aim && fault.at <= trace.now;
         if let Some(position) = self.waiting.iter().position(is_due) {
             let fault = self.waiting.remove(position);
@@ -148,7 +148,7 @@ impl Faults {
     }
 
     /// Begins no more faults, and lets the active ones last.
-    pub fn freeze(&mut self) {
+    pub(crate) fn freeze(&mut self) {
         self.waiting.clear();
         for active in &mut self.active {
             (active.until, active.kind) = (Millis::MAX, None);
@@ -156,7 +156,7 @@ impl Faults {
     }
 
     /// Ends all faults, and replaces them with at most one partition.
-    pub fn replace(&mut self, partition: Option<Partition>, trace: &mut Trace) {
+    pub(crate) fn replace(&mut self, partition: Option<Partition>, trace: &mut Trace) {
         self.waiting.clear();
         self.end(trace, |_| true);
         if let Some(partition) = partition {

@@ -38,7 +38,7 @@ const DAMAGE_TIMEOUT: Millis = 4000;
 const STOP_INTERVAL: Millis = 1000;
 
 #[derive(Debug)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub failure: Option<Finding>,
     /// The rule that was broken before the damage in `failure`.
     pub cause: Option<Finding>,
@@ -49,7 +49,7 @@ pub struct Outcome {
 }
 
 #[derive(Clone, Debug)]
-pub struct Finding {
+pub(crate) struct Finding {
     pub violation: Violation,
     pub at: Millis,
     /// The length of the trace at that moment.
@@ -101,7 +101,7 @@ impl From<Violation> for Stop {
     }
 }
 
-pub fn run(plan: &Plan, program: &Program) -> Result<Outcome, Abort> {
+pub(crate) fn run(plan: &Plan, program: &Program) -> Result<Outcome, Abort> {
     let (cluster, calm) = (Cluster::new(plan, program), CalmChecker::default());
     let mut run = Run { cluster, phase: Phase::Faults, calm, calm_messages: 0, rule: None };
     let Err(stop) = run.execute();

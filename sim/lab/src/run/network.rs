@@ -12,7 +12,7 @@ use crate::protocol::{Message, Millis, NodeId, Report, Role};
 const OLD_COPIES: u64 = 4;
 
 #[derive(Debug)]
-pub struct Network {
+pub(crate) struct Network {
     rng: KeyedRng,
     pub messages: u64,
     /// What was sent to each node, and its role at that time.
@@ -20,12 +20,12 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self { rng: KeyedRng::new(seed).named("network"), messages: 0, history: BTreeMap::new() }
     }
 
     /// `position` counts the messages of one step, and `role` is the recipient's.
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         message: Message,
         position: u64,
@@ -57,7 +57,7 @@ impl Network {
 
     /// Redelivers messages from when the node last had its new role, such as the votes of an earlier
     /// election. They arrive before any response to what it has just sent.
-    pub fn redeliver(
+    pub(crate) fn redeliver(
         &self,
         node: NodeId,
         before: &Report,

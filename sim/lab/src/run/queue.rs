@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::protocol::{Message, Millis, NodeId};
 
 #[derive(Debug)]
-pub enum Event {
+pub(crate) enum Event {
     Start(NodeId),
     /// The node restarts after `down`.
     Crash {
@@ -26,30 +26,30 @@ pub enum Event {
 }
 
 /// Identifies an event, so that it can be canceled.
-pub type Ticket = (Millis, u64);
+pub(crate) type Ticket = (Millis, u64);
 
 #[derive(Debug, Default)]
-pub struct Queue {
+pub(crate) struct Queue {
     events: BTreeMap<Ticket, Event>,
     created: u64,
 }
 
 impl Queue {
-    pub fn push(&mut self, at: Millis, event: Event) -> Ticket {
+    pub(crate) fn push(&mut self, at: Millis, event: Event) -> Ticket {
         self.created += 1;
         self.events.insert((at, self.created), event);
         (at, self.created)
     }
 
-    pub fn cancel(&mut self, ticket: Ticket) {
+    pub(crate) fn cancel(&mut self, ticket: Ticket) {
         self.events.remove(&ticket);
     }
 
-    pub fn pop(&mut self) -> Option<(Millis, Event)> {
+    pub(crate) fn pop(&mut self) -> Option<(Millis, Event)> {
         self.events.pop_first().map(|((at, _), event)| (at, event))
     }
 
-    pub fn retain(&mut self, keep: impl Fn(&Event) -> bool) {
+    pub(crate) fn retain(&mut self, keep: impl Fn(&Event) -> bool) {
         self.events.retain(|_, event| keep(event));
     }
 }

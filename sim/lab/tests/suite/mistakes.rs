@@ -6,7 +6,7 @@ use crate::support::{SOLUTION, Student, edit, has_python, source};
 
 const CATALOG: &str = include_str!("../../solutions/mistakes.txt");
 
-pub struct Mistake {
+pub(crate) struct Mistake {
     text: &'static str,
     pub name: &'static str,
 }
@@ -17,7 +17,7 @@ impl Mistake {
         blocks.map(|text| Self { text, name: text.lines().next().unwrap() })
     }
 
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         Self::all().find(|it| it.name == name).unwrap()
     }
 
@@ -26,12 +26,12 @@ impl Mistake {
     }
 
     /// Returns the options that select its stage and its recorded seed.
-    pub fn options(&self) -> String {
+    pub(crate) fn options(&self) -> String {
         let (seed, _) = self.field("finds").split_once(' ').unwrap();
         format!("--stage {} --seed {seed}", self.field("stage"))
     }
 
-    pub fn plant(&self) -> String {
+    pub(crate) fn plant(&self) -> String {
         let lines = Vec::from_iter(self.text.lines().filter(|it| it.starts_with(['-', '+'])));
         let runs = lines.chunk_by(|one, next| one[..1] == next[..1]);
         let texts = runs.map(|run| Vec::from_iter(run.iter().map(|line| &line[2..])).join("\n"));

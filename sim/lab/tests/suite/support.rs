@@ -5,23 +5,23 @@ use std::{fs, io, io::Write as _, thread};
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub const LAB: &str = env!("CARGO_BIN_EXE_quorate-lab");
-pub const SOLUTION: &str = include_str!("../../solutions/python/raft.py");
+pub(crate) const LAB: &str = env!("CARGO_BIN_EXE_quorate-lab");
+pub(crate) const SOLUTION: &str = include_str!("../../solutions/python/raft.py");
 
 /// A student's directory, with the Python starter and this `raft.py`.
-pub struct Student(TempDir);
+pub(crate) struct Student(TempDir);
 
-pub struct Output {
+pub(crate) struct Output {
     pub code: i32,
     /// stdout, followed by stderr.
     pub text: String,
 }
 
-pub fn source(path: &str) -> PathBuf {
+pub(crate) fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-pub fn has_python() -> bool {
+pub(crate) fn has_python() -> bool {
     let error = Command::new("python3").arg("--version").output().err();
     if let Some(error) = &error {
         // The test harness would capture `eprintln!`.
@@ -33,33 +33,33 @@ pub fn has_python() -> bool {
 }
 
 /// Replaces text that occurs exactly once.
-pub fn edit(text: &str, old: &str, new: &str) -> String {
+pub(crate) fn edit(text: &str, old: &str, new: &str) -> String {
     assert_eq!(text.matches(old).count(), 1, "occurrences of {old:?}");
     text.replace(old, new)
 }
 
 impl Student {
-    pub fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         Self(TempDir::new().unwrap())
     }
 
-    pub fn new(raft: &str) -> Self {
+    pub(crate) fn new(raft: &str) -> Self {
         let student = Self::empty();
         fs::copy(source("kits/python/lab.py"), student.path("lab.py")).unwrap();
         student.write("raft.py", raft);
         student
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    pub fn write(&self, name: &str, content: &str) {
+    pub(crate) fn write(&self, name: &str, content: &str) {
         fs::write(self.path(name), content).unwrap();
     }
 
     /// Runs a shell command, in which `quorate-lab` is the binary under test.
-    pub fn shell(&self, line: &str) -> Output {
+    pub(crate) fn shell(&self, line: &str) -> Output {
         let path = format!("{}:{}", Path::new(LAB).parent().unwrap().display(), env_path());
         let mut command = Command::new("sh");
         command.args(["-c", line]).current_dir(self.0.path()).env("PATH", path);
@@ -68,11 +68,11 @@ impl Student {
         Output { code: output.status.code().unwrap(), text }
     }
 
-    pub fn grade(&self, options: &str) -> Output {
+    pub(crate) fn grade(&self, options: &str) -> Output {
         self.shell(&format!("quorate-lab {options} -- python3 -S raft.py"))
     }
 
-    pub fn grade_json(&self, options: &str) -> Value {
+    pub(crate) fn grade_json(&self, options: &str) -> Value {
         let Output { code, text } = self.grade(&format!("--json {options}"));
         let grade: Value = serde_json::from_str(&text).expect(&text);
         assert_eq!(code, i32::from(grade["passed"] != true), "{text}");
@@ -86,7 +86,7 @@ fn env_path() -> String {
 
 impl Output {
     #[track_caller]
-    pub fn expect(&self, code: i32, parts: &[&str]) -> &Self {
+    pub(crate) fn expect(&self, code: i32, parts: &[&str]) -> &Self {
         assert_eq!(self.code, code, "{}", self.text);
         for part in parts {
             assert!(self.text.contains(part), "no {part:?} in:\n{}", self.text);
@@ -95,7 +95,7 @@ impl Output {
     }
 
     /// Returns the rest of the first line that has this prefix.
-    pub fn after(&self, prefix: &str) -> &str {
+    pub(crate) fn after(&self, prefix: &str) -> &str {
         self.text.lines().find_map(|line| line.strip_prefix(prefix)).expect(&self.text).trim()
     }
 }

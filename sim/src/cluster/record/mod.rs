@@ -12,13 +12,13 @@ use quorate_checks::history;
 
 use crate::base::time::Micros;
 
-pub use request::request;
-pub use response::{outcome, pair};
-pub use watch::{watch_message, watch_request};
+pub(crate) use request::request;
+pub(crate) use response::{outcome, pair};
+pub(crate) use watch::{watch_message, watch_request};
 
 /// A call that has no outcome yet.
 #[derive(Debug)]
-pub struct OpenCall {
+pub(crate) struct OpenCall {
     /// The number of the operation.
     pub number: u32,
     /// The session of the client.
@@ -32,7 +32,7 @@ pub struct OpenCall {
 impl OpenCall {
     /// Completes the operation with its outcome. `endpoint` is the member and its boot number.
     #[must_use]
-    pub fn into_record(
+    pub(crate) fn into_record(
         self,
         outcome: Outcome,
         endpoint: Option<(usize, u64)>,
@@ -51,7 +51,7 @@ impl OpenCall {
 /// Removes the responses to sorted ranges, which the history does not model. They come last in a
 /// lock's transactions, whose requests are recorded without them.
 #[must_use]
-pub fn without_sorted(mut operation: history::Operation) -> history::Operation {
+pub(crate) fn without_sorted(mut operation: history::Operation) -> history::Operation {
     if let (Request::Txn(txn), Outcome::Ok { response: Response::Txn(response), .. }) =
         (&operation.request, &mut operation.outcome)
     {
@@ -62,7 +62,7 @@ pub fn without_sorted(mut operation: history::Operation) -> history::Operation {
 
 /// Returns the name of one boot of a member, such as `n1.2`.
 #[must_use]
-pub fn endpoint(at: usize, boot: u64) -> Arc<str> {
+pub(crate) fn endpoint(at: usize, boot: u64) -> Arc<str> {
     Arc::from(format!("n{}.{boot}", at + 1))
 }
 
@@ -71,7 +71,7 @@ fn bytes(bytes: &[u8]) -> ByteString {
 }
 
 /// Displays a short summary of an outcome for the trace.
-pub struct Shown<'a>(pub &'a Option<Outcome>);
+pub(crate) struct Shown<'a>(pub &'a Option<Outcome>);
 
 impl fmt::Display for Shown<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

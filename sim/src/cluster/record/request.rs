@@ -13,7 +13,7 @@ use super::bytes;
 
 /// Translates a request. Returns `None` if the history does not record its kind.
 #[must_use]
-pub fn request(call: &ApiRequest) -> Option<Request> {
+pub(crate) fn request(call: &ApiRequest) -> Option<Request> {
     Some(match call {
         ApiRequest::Put(req) => Request::Put(put(req)),
         ApiRequest::DeleteRange(req) => Request::DeleteRange(delete(req)),

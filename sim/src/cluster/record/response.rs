@@ -16,7 +16,7 @@ use crate::cluster::reply::Reply;
 /// Returns the outcome of a call that completes at `now`, or `None` if the history does not record
 /// its kind.
 #[must_use]
-pub fn outcome(reply: &Reply, now: Micros) -> Option<Outcome> {
+pub(crate) fn outcome(reply: &Reply, now: Micros) -> Option<Outcome> {
     let response = match reply {
         Reply::Put(resp) => Response::Put(put(resp)),
         Reply::DeleteRange(resp) => Response::DeleteRange(delete(resp)),
@@ -120,7 +120,7 @@ fn revision(header: Option<&ResponseHeader>) -> Revision {
 
 /// Translates a key-value.
 #[must_use]
-pub fn pair(kv: &KeyValue) -> history::KeyValue {
+pub(crate) fn pair(kv: &KeyValue) -> history::KeyValue {
     history::KeyValue {
         key: bytes(&kv.key),
         value: bytes(&kv.value),

@@ -13,7 +13,7 @@ use crate::base::time::Micros;
 
 /// Translates the request.
 #[must_use]
-pub fn watch_request(request: &WatchCreateRequest) -> history::WatchRequest {
+pub(crate) fn watch_request(request: &WatchCreateRequest) -> history::WatchRequest {
     history::WatchRequest {
         key: bytes(&request.key),
         range_end: bytes(&request.range_end),
@@ -29,7 +29,7 @@ pub fn watch_request(request: &WatchCreateRequest) -> history::WatchRequest {
 
 /// Translates a message that the client reads at `now`.
 #[must_use]
-pub fn watch_message(response: &WatchResponse, now: Micros) -> history::WatchMessage {
+pub(crate) fn watch_message(response: &WatchResponse, now: Micros) -> history::WatchMessage {
     history::WatchMessage {
         at: history::Micros(now),
         revision: Revision(response.header.as_ref().map_or(0, |header| header.revision)),

@@ -33,7 +33,7 @@ use crate::base::keyed_rng::KeyedRng;
 
 /// The files of one directory. The WAL, the snapshots and the identity file each have their own.
 #[derive(Clone, Debug, Default)]
-pub struct Disk {
+pub(crate) struct Disk {
     files: BTreeMap<u64, File>,
     next: u64,
     names: Arc<BTreeMap<String, u64>>,
@@ -52,7 +52,7 @@ struct File {
 
 /// A file handle, which stays valid when the file is renamed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct OpenFile(u64);
+pub(crate) struct OpenFile(u64);
 
 /// A change of the directory that was not made durable yet.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ enum Change {
 
 /// The effects of a power loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Outage {
+pub(crate) struct Outage {
     /// The number of unsynced sectors that reverted to an older version.
     pub lost: u64,
     /// The number of unsynced sectors that survived.
@@ -76,7 +76,7 @@ pub struct Outage {
 
 impl Disk {
     /// Executes an operation: a reader sees its effect at once, durable or not.
-    pub fn execute(&mut self, op: &FileOp) {
+    pub(crate) fn execute(&mut self, op: &FileOp) {
         match op {
             FileOp::Create { name, size, .. } => self.create(name, *size),
             FileOp::Write { name, offset, bytes } => self.write(name, *offset, bytes.clone()),
@@ -94,7 +94,7 @@ impl Disk {
     }
 
     /// Simulates a process kill during `op`. A write may leave a prefix of its sectors.
-    pub fn interrupt(&mut self, op: &FileOp, rng: KeyedRng) {
+    pub(crate) fn interrupt(&mut self, op: &FileOp, rng: KeyedRng) {
         if let FileOp::Write { name, offset, bytes } = op {
             let sectors = bytes.len().div_ceil(SECTOR) as u64;
             let done = rng.below(sectors + 1) as usize * SECTOR;
@@ -104,7 +104,7 @@ impl Disk {
 
     /// Fails an fsync of this file. One version of each unsynced sector remains, and readers see
     /// it.
-    pub fn fail_sync(&mut self, name: &str, rng: KeyedRng) -> Outage {
+    pub(crate) fn fail_sync(&mut self, name: &str, rng: KeyedRng) -> Outage {
         let mut outage = Outage::default();
         self.file(name).lose_writes(rng, &mut outage);
         outage
@@ -112,7 +112,11 @@ impl Disk {
 
     /// Flips one bit in a file that `among` selects, at or before its last nonzero byte. Returns
     /// the file name and offset, or `None` if no selected file has data.
-    pub fn rot(&mut self, among: impl Fn(&str) -> bool, rng: KeyedRng) -> Option<(String, usize)> {
+    pub(crate) fn rot(
+        &mut self,
+        among: impl Fn(&str) -> bool,
+        rng: KeyedRng,
+    ) -> Option<(String, usize)> {
         let written = |file: &File| file.platter.iter().rposition(|byte| *byte != 0);
         let files = self.names.iter().filter(|(name, _)| among(name));
         let files: Vec<(String, u64, usize)> = files
@@ -130,7 +134,7 @@ impl Disk {
     }
 
     /// Simulates a power loss, leaving the state that a restart will read.
-    pub fn lose_power(&mut self, rng: KeyedRng) -> Outage {
+    pub(crate) fn lose_power(&mut self, rng: KeyedRng) -> Outage {
         let mut outage = Outage::default();
         // A removal may be lost, so include files that only the durable directory still lists.
         let directories = self.names.iter().chain(self.durable_names.iter());
@@ -160,13 +164,13 @@ impl Disk {
     /// Whether all that was written is durable, under names that are durable. A file that was
     /// removed may come back after a power loss, which does no harm.
     #[must_use]
-    pub fn is_durable(&self) -> bool {
+    pub(crate) fn is_durable(&self) -> bool {
         self.is_durable_but_for(None)
     }
 
     /// Like `is_durable`, but ignores one file that is not in use yet.
     #[must_use]
-    pub fn is_durable_but_for(&self, ignored: Option<&str>) -> bool {
+    pub(crate) fn is_durable_but_for(&self, ignored: Option<&str>) -> bool {
         // Files that have since been removed are ignored too.
         let is_removed = |id: &u64| self.names.values().all(|named| named != id);
         let harmless = |change: &Change| match change {
@@ -181,7 +185,7 @@ impl Disk {
 
     /// Returns the file name of the last unsynced directory change, or an empty string.
     #[must_use]
-    pub fn changed(&self) -> &str {
+    pub(crate) fn changed(&self) -> &str {
         self.changes.last().map_or("", |change| match change {
             Change::Link(name, _) | Change::Rename(_, name, _) | Change::Unlink(name) => name,
         })
@@ -189,7 +193,7 @@ impl Disk {
 
     /// Whether a file with this name suffix has unsynced data or an unsynced directory entry.
     #[must_use]
-    pub fn has_unsynced(&self, suffix: &str) -> bool {
+    pub(crate) fn has_unsynced(&self, suffix: &str) -> bool {
         let files = self.names.iter().filter(|(name, _)| name.ends_with(suffix));
         let mut files = files.filter_map(|(_, id)| self.files.get(id));
         let is_named = |change: &Change| match change {
@@ -201,7 +205,7 @@ impl Disk {
 
     /// Whether a reader finds the same files with the same contents on another disk.
     #[must_use]
-    pub fn reads_like(&self, other: &Self) -> bool {
+    pub(crate) fn reads_like(&self, other: &Self) -> bool {
         // Clones usually share their buffers.
         let equal = |(one, other): (&Bytes, &Bytes)| {
             one.as_ptr_range() == other.as_ptr_range() || one == other
@@ -214,13 +218,13 @@ impl Disk {
     }
 
     /// Creates an empty file, which is filled later.
-    pub fn create_empty(&mut self, name: &str) -> OpenFile {
+    pub(crate) fn create_empty(&mut self, name: &str) -> OpenFile {
         self.create(name, 0);
         OpenFile(self.next)
     }
 
     /// Fills an open file with zeros.
-    pub fn fill(&mut self, OpenFile(id): OpenFile, size: u64) {
+    pub(crate) fn fill(&mut self, OpenFile(id): OpenFile, size: u64) {
         let size = usize::try_from(size).expect("a segment fits into memory");
         if let Some(file) = self.files.get_mut(&id) {
             file.write(0, vec![0; size].into());
@@ -228,7 +232,7 @@ impl Disk {
     }
 
     /// Syncs an open file.
-    pub fn sync_open(&mut self, OpenFile(id): OpenFile) {
+    pub(crate) fn sync_open(&mut self, OpenFile(id): OpenFile) {
         if let Some(file) = self.files.get_mut(&id) {
             file.sync();
         }

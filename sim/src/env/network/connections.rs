@@ -34,7 +34,7 @@ pub struct End {
 
 /// The process that owns an end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EndOwner {
+pub(crate) struct EndOwner {
     /// The member's index, from 0.
     pub host: usize,
     /// The boot number of its process.
@@ -45,7 +45,7 @@ pub struct EndOwner {
 
 /// A connection-level event, as opposed to a Raft message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Signal {
+pub(crate) enum Signal {
     /// The peer has dialed and sent its handshake.
     Greeting,
     /// The handshake has reached the peer's machine.
@@ -80,7 +80,7 @@ struct Connection {
 
 /// All connections of a run.
 #[derive(Debug)]
-pub struct Connections {
+pub(crate) struct Connections {
     rng: KeyedRng,
     latencies: Latencies,
     jitter: Micros,
@@ -117,7 +117,7 @@ impl Connections {
     }
 
     /// Opens a connection to member `to`, and returns the dialer's end.
-    pub fn dial(&mut self, dialler: EndOwner, to: usize) -> End {
+    pub(crate) fn dial(&mut self, dialler: EndOwner, to: usize) -> End {
         let ConnectionId::Dialled(attempt) = dialler.id else {
             panic!("{dialler:?} does not dial")
         };
@@ -157,7 +157,7 @@ impl Connections {
     }
 
     /// Accepts a connection. It becomes one-way if either member has a one-way fault.
-    pub fn accept(&mut self, end: End, owner: EndOwner) {
+    pub(crate) fn accept(&mut self, end: End, owner: EndOwner) {
         self.all[end.connection].owners[end.side] = Some(owner);
         self.all[end.connection].boots[end.side] = owner.boot;
         if self.all[end.connection].hosts.iter().any(|host| self.one_way[*host] > 0) {
@@ -182,31 +182,31 @@ impl Connections {
     }
 
     /// Records that the handshake response was lost.
-    pub fn mark_unanswered(&mut self, end: End) {
+    pub(crate) fn mark_unanswered(&mut self, end: End) {
         self.all[end.connection].unanswered = true;
     }
 
     /// Whether the handshake response was lost.
     #[must_use]
-    pub fn is_unanswered(&self, end: End) -> bool {
+    pub(crate) fn is_unanswered(&self, end: End) -> bool {
         self.all[end.connection].unanswered
     }
 
     /// Whether a member can be dialled at all.
     #[must_use]
-    pub fn can_be_dialled(&self, host: usize) -> bool {
+    pub(crate) fn can_be_dialled(&self, host: usize) -> bool {
         self.undialable[host] == 0
     }
 
     /// Starts or ends a fault that makes a member undialable.
-    pub fn set_undialable(&mut self, host: usize, on: bool) {
+    pub(crate) fn set_undialable(&mut self, host: usize, on: bool) {
         self.undialable[host] =
             if on { self.undialable[host] + 1 } else { self.undialable[host] - 1 };
     }
 
     /// Starts or ends a fault that makes a member's open and new connections one-way. They stay
     /// one-way after the fault. Returns the number of open connections affected.
-    pub fn set_one_way(&mut self, host: usize, on: bool) -> u64 {
+    pub(crate) fn set_one_way(&mut self, host: usize, on: bool) -> u64 {
         self.one_way[host] = if on { self.one_way[host] + 1 } else { self.one_way[host] - 1 };
         let affected = if on { self.open_to(host) } else { Vec::new() };
         affected.iter().for_each(|connection| self.mute_one_side(*connection));
@@ -215,7 +215,7 @@ impl Connections {
 
     /// Silently drops all further traffic on a member's open connections, as if its address had
     /// changed.
-    pub fn mute_all(&mut self, host: usize) {
+    pub(crate) fn mute_all(&mut self, host: usize) {
         for connection in self.open_to(host) {
             self.all[connection].muted = [true; 2];
         }
@@ -243,24 +243,24 @@ impl Connections {
 
     /// Returns the process that owns an end, unless the end is closed.
     #[must_use]
-    pub fn owner(&self, end: End) -> Option<EndOwner> {
+    pub(crate) fn owner(&self, end: End) -> Option<EndOwner> {
         self.all[end.connection].owners[end.side]
     }
 
     /// The member at an end.
     #[must_use]
-    pub fn host(&self, end: End) -> usize {
+    pub(crate) fn host(&self, end: End) -> usize {
         self.all[end.connection].hosts[end.side]
     }
 
     /// Closes an end.
-    pub fn drop_end(&mut self, end: End) {
+    pub(crate) fn drop_end(&mut self, end: End) {
         self.all[end.connection].owners[end.side] = None;
     }
 
     /// The open ends of a process.
     #[must_use]
-    pub fn ends_of(&self, host: usize, boot: u64) -> Vec<End> {
+    pub(crate) fn ends_of(&self, host: usize, boot: u64) -> Vec<End> {
         let held =
             |owner: &Option<EndOwner>| owner.is_some_and(|it| (it.host, it.boot) == (host, boot));
         let ends = |(connection, each): (usize, &Connection)| {
@@ -272,12 +272,12 @@ impl Connections {
 
     /// Whether what is sent at an end arrives at the other one.
     #[must_use]
-    pub fn carries(&self, end: End) -> bool {
+    pub(crate) fn carries(&self, end: End) -> bool {
         !self.all[end.connection].muted[end.side]
     }
 
     /// Draws the latency of the next signal.
-    pub fn next_latency(&mut self, end: End) -> Micros {
+    pub(crate) fn next_latency(&mut self, end: End) -> Micros {
         let connection = &mut self.all[end.connection];
         connection.sent += 1;
         let (from, to) = (connection.hosts[end.side], connection.hosts[end.other().side]);
@@ -286,12 +286,12 @@ impl Connections {
     }
 
     /// Puts a signal for an end in flight.
-    pub fn put(&mut self, end: End, signal: Signal) {
+    pub(crate) fn put(&mut self, end: End, signal: Signal) {
         self.all[end.connection].signals[end.side].push_back(signal);
     }
 
     /// Takes the oldest signal in flight to an end.
-    pub fn take(&mut self, end: End) -> Option<Signal> {
+    pub(crate) fn take(&mut self, end: End) -> Option<Signal> {
         self.all[end.connection].signals[end.side].pop_front()
     }
 

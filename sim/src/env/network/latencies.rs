@@ -5,13 +5,13 @@ use crate::plan::{LinkLatency, Settings};
 
 /// Latencies by sender and receiver, which are indexed from 0.
 #[derive(Clone, Debug)]
-pub struct Latencies {
+pub(crate) struct Latencies {
     members: usize,
     by_link: Vec<Micros>,
 }
 
 impl Latencies {
-    pub fn new(settings: &Settings, exceptions: &[LinkLatency]) -> Self {
+    pub(crate) fn new(settings: &Settings, exceptions: &[LinkLatency]) -> Self {
         let members = settings.machines();
         let latency = |index: usize| {
             let link = ((index / members + 1) as u8, (index % members + 1) as u8);
@@ -21,7 +21,7 @@ impl Latencies {
         Self { members, by_link: (0..members * members).map(latency).collect() }
     }
 
-    pub fn between(&self, from: usize, to: usize) -> Micros {
+    pub(crate) fn between(&self, from: usize, to: usize) -> Micros {
         self.by_link[from * self.members + to]
     }
 }

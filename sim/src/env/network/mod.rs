@@ -17,7 +17,7 @@
 //!   `bandwidth` makes its timing depend on other messages.
 //! - A message arrives unchanged by encoding and decoding.
 
-pub mod connections;
+pub(crate) mod connections;
 mod latencies;
 pub(crate) mod streams;
 mod upload;
@@ -82,7 +82,7 @@ struct Disturbance {
 }
 
 /// A message that is to be sent.
-pub struct Outgoing {
+pub(crate) struct Outgoing {
     /// The message.
     pub envelope: Envelope,
     /// The length of its [`encoded`] form.
@@ -105,7 +105,7 @@ struct InFlight {
 
 /// Encodes a message as a real link would, and asserts that it decodes to the same message.
 #[must_use]
-pub fn encoded(envelope: &Envelope) -> Vec<u8> {
+pub(crate) fn encoded(envelope: &Envelope) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(64);
     raft::encode(envelope, &mut bytes);
     let decoded = raft::decode(&bytes).ok();
@@ -114,7 +114,7 @@ pub fn encoded(envelope: &Envelope) -> Vec<u8> {
 }
 
 /// The links of one cluster. Members are indexed from 0.
-pub struct Network {
+pub(crate) struct Network {
     /// The individual connections, in plans that simulate them.
     pub connections: Connections,
     rng: KeyedRng,
@@ -207,7 +207,7 @@ impl Network {
 
     /// Takes an arriving message, with the receiving end of its connection, if any, and its send
     /// time. Returns `None` if a partition has dropped it.
-    pub fn arrive(&mut self, id: MessageId) -> Option<(Envelope, Option<End>, Micros)> {
+    pub(crate) fn arrive(&mut self, id: MessageId) -> Option<(Envelope, Option<End>, Micros)> {
         let message = self.in_flight[id.0 as usize].take().expect("a message arrives once");
         self.free.push(id.0);
         Some((message.envelope?, message.over.map(End::other), message.sent))
@@ -237,12 +237,12 @@ impl Network {
 
     /// Whether the link from `from` to `to` is partitioned.
     #[must_use]
-    pub fn is_cut(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_cut(&self, from: usize, to: usize) -> bool {
         self.cuts[self.link(from, to)] > 0
     }
 
     /// Starts or heals a partition of these links.
-    pub fn cut(&mut self, links: &[(usize, usize)], on: bool) {
+    pub(crate) fn cut(&mut self, links: &[(usize, usize)], on: bool) {
         for &(from, to) in links {
             let link = self.link(from, to);
             self.cuts[link] = if on { self.cuts[link] + 1 } else { self.cuts[link] - 1 };
@@ -251,7 +251,7 @@ impl Network {
 
     /// Whether two members reach each other, both ways.
     #[must_use]
-    pub fn is_open(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_open(&self, from: usize, to: usize) -> bool {
         self.cuts[self.link(from, to)] == 0 && self.cuts[self.link(to, from)] == 0
     }
 
@@ -263,7 +263,7 @@ impl Network {
     }
 
     /// Drops all messages in flight on these links. Returns how many there were.
-    pub fn drop_in_flight(&mut self, links: &[(usize, usize)]) -> u64 {
+    pub(crate) fn drop_in_flight(&mut self, links: &[(usize, usize)]) -> u64 {
         let mut taken = 0;
         for message in self.in_flight.iter_mut().flatten() {
             if links.contains(&(message.from, message.to)) && message.envelope.take().is_some() {
@@ -332,12 +332,12 @@ impl Network {
     }
 
     /// Removes a message fault.
-    pub fn end_fault(&mut self, fault: u32) {
+    pub(crate) fn end_fault(&mut self, fault: u32) {
         self.link_faults.retain(|each| each.fault != fault);
     }
 
     /// Heals all partitions, and removes all message faults.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.cuts.fill(0);
         self.link_faults.clear();
     }

@@ -26,7 +26,7 @@ const MIN_RETRANSMIT_TIMEOUT: Micros = 200 * MILLI;
 const USER_TIMEOUT: Micros = 4 * SECOND;
 
 /// All streams of a run, which carry frames of type `T`.
-pub struct Streams<T> {
+pub(crate) struct Streams<T> {
     by_end: Vec<Stream<T>>,
     packet: usize,
     retransmit_timeout: Micros,
@@ -47,7 +47,7 @@ struct Stream<T> {
 }
 
 /// A frame, its size, and when it was written.
-pub struct Written<T> {
+pub(crate) struct Written<T> {
     pub frame: T,
     pub bytes: usize,
     pub at: Micros,
@@ -68,7 +68,7 @@ struct CongestionWindow {
 }
 
 /// What happens at a stream's event.
-pub enum Step<T> {
+pub(crate) enum Step<T> {
     Arrives(Written<T>),
     Waits,
     TimesOut,
@@ -93,7 +93,7 @@ impl CongestionWindow {
 }
 
 impl<T> Streams<T> {
-    pub fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             by_end: Vec::new(),
             packet: settings.packet_bytes as usize,
@@ -103,7 +103,7 @@ impl<T> Streams<T> {
     }
 
     /// Writes a frame. Returns the time of the stream's next event, unless one is pending.
-    pub fn write(
+    pub(crate) fn write(
         &mut self,
         network: &mut Network,
         counters: &mut Counters,
@@ -125,7 +125,7 @@ impl<T> Streams<T> {
     }
 
     /// Handles the pending event of a stream. Returns its result, and the time of the next one.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         network: &mut Network,
         counters: &mut Counters,
@@ -152,7 +152,7 @@ impl<T> Streams<T> {
     }
 
     /// Ends the backoff of stalled streams, and returns them. Each needs an event now.
-    pub fn expire_timers(&mut self, now: Micros) -> Vec<End> {
+    pub(crate) fn expire_timers(&mut self, now: Micros) -> Vec<End> {
         let mut ends = Vec::new();
         for (index, stream) in self.by_end.iter_mut().enumerate() {
             if stream.stall.is_some() && stream.arrivals.is_empty() && !stream.is_closed {
@@ -163,12 +163,12 @@ impl<T> Streams<T> {
         ends
     }
 
-    pub fn frames(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn frames(&self) -> impl Iterator<Item = &T> {
         self.by_end.iter().flat_map(|stream| &stream.frames).map(|written| &written.frame)
     }
 
     /// Loses the frames in flight on these links. Returns how many there were.
-    pub fn drop_in_flight(&mut self, links: &[(usize, usize)]) -> u64 {
+    pub(crate) fn drop_in_flight(&mut self, links: &[(usize, usize)]) -> u64 {
         let streams = self.by_end.iter_mut().filter(|stream| links.contains(&stream.link));
         streams.map(|stream| stream.arrivals.drain(..).count() as u64).sum()
     }

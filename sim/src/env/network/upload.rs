@@ -14,7 +14,7 @@ const MIN_WINDOW: usize = 2 * UNITS_PER_PACKET;
 
 /// The link that an upload shares.
 #[derive(Clone, Copy)]
-pub struct Bottleneck {
+pub(crate) struct Bottleneck {
     pub bytes_per_second: u64,
     pub packet_bytes: u64,
     pub round_trip: Micros,
@@ -22,7 +22,7 @@ pub struct Bottleneck {
     pub queue: Micros,
 }
 
-pub struct Upload {
+pub(crate) struct Upload {
     link: Bottleneck,
     /// When the router finishes sending its queue.
     busy_until: Micros,
@@ -36,13 +36,13 @@ pub struct Upload {
 }
 
 impl Upload {
-    pub fn new(link: Bottleneck, start: Micros) -> Self {
+    pub(crate) fn new(link: Bottleneck, start: Micros) -> Self {
         let acks = VecDeque::from([start]);
         Self { link, busy_until: 0, next_frame: 0, acks, window: MIN_WINDOW, recovers_at: None }
     }
 
     /// Returns when the last byte of a member's frame leaves the router.
-    pub fn departure(&mut self, now: Micros, bytes: usize) -> Micros {
+    pub(crate) fn departure(&mut self, now: Micros, bytes: usize) -> Micros {
         let entry = now.max(self.next_frame);
         self.next_frame = entry + 2 * self.time_for(bytes as u64);
         while let Some(at) = self.acks.pop_front_if(|at| *at <= entry) {

@@ -7,7 +7,7 @@ use crate::base::time::Micros;
 use crate::env::bucket::{generation_of, last_index};
 
 #[derive(Debug, Default)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     /// The applied entries, by index. A snapshot leaves a hole.
     entries: BTreeMap<u64, AppliedEntry>,
     /// The generations that are neither abandoned nor finished, oldest first.
@@ -15,7 +15,7 @@ pub struct Backlog {
 }
 
 #[derive(Debug)]
-pub struct AppliedEntry {
+pub(crate) struct AppliedEntry {
     pub at: Micros,
     /// The store's revision after the entry.
     pub revision: i64,
@@ -25,7 +25,7 @@ pub struct AppliedEntry {
 }
 
 #[derive(Debug)]
-pub struct Generation {
+pub(crate) struct Generation {
     pub id: String,
     pub started: Micros,
     /// When it started, or a part of its base was last acknowledged.
@@ -58,11 +58,11 @@ impl Generation {
 }
 
 impl Backlog {
-    pub fn add_entry(&mut self, index: u64, entry: AppliedEntry) {
+    pub(crate) fn add_entry(&mut self, index: u64, entry: AppliedEntry) {
         self.entries.insert(index, entry);
     }
 
-    pub fn start_generation(&mut self, id: String, base_revision: i64, started: Micros) {
+    pub(crate) fn start_generation(&mut self, id: String, base_revision: i64, started: Micros) {
         self.generations.push(Generation {
             id,
             started,
@@ -76,7 +76,7 @@ impl Backlog {
     }
 
     /// Records that the destination has stored the object with this name.
-    pub fn acknowledge(&mut self, name: &str, now: Micros) {
+    pub(crate) fn acknowledge(&mut self, name: &str, now: Micros) {
         let Some(index) = last_index(name) else { return };
         let Some(generation) = self.generations.iter_mut().find(|it| generation_of(name) == it.id)
         else {
@@ -90,21 +90,21 @@ impl Backlog {
         }
     }
 
-    pub fn release_acknowledged(&mut self) {
+    pub(crate) fn release_acknowledged(&mut self) {
         for generation in &mut self.generations {
             generation.released = generation.acknowledged;
         }
     }
 
     /// Ends each open generation with `revision`.
-    pub fn close_all(&mut self, revision: i64) {
+    pub(crate) fn close_all(&mut self, revision: i64) {
         for generation in &mut self.generations {
             generation.close(revision);
         }
     }
 
     /// Ends each open generation with `revision`, except the newest, which takes over.
-    pub fn close_all_but_newest(&mut self, revision: i64) {
+    pub(crate) fn close_all_but_newest(&mut self, revision: i64) {
         let (_, older) = self.generations.split_last_mut().expect("a generation has started");
         for generation in older {
             generation.close(revision);
@@ -112,7 +112,7 @@ impl Backlog {
     }
 
     /// Ends a generation with `revision`, even if it was closed with a later one.
-    pub fn truncate_generation(&mut self, id: &str, revision: i64) {
+    pub(crate) fn truncate_generation(&mut self, id: &str, revision: i64) {
         for generation in &mut self.generations {
             if generation.id == id {
                 generation.last_revision = Some(revision);
@@ -120,16 +120,16 @@ impl Backlog {
         }
     }
 
-    pub fn remove_generation(&mut self, id: &str) {
+    pub(crate) fn remove_generation(&mut self, id: &str) {
         self.generations.retain(|generation| generation.id != id);
     }
 
-    pub fn remove_newest_generation(&mut self) -> Generation {
+    pub(crate) fn remove_newest_generation(&mut self) -> Generation {
         self.generations.pop().expect("a generation has started")
     }
 
     /// Removes the oldest generations, up to the first that still has something to archive.
-    pub fn remove_finished_generations(&mut self) {
+    pub(crate) fn remove_finished_generations(&mut self) {
         let finished = self.generations.iter().take_while(|it| self.is_finished(it)).count();
         self.generations.drain(..finished);
     }
@@ -140,18 +140,18 @@ impl Backlog {
             && self.first_missing_entry(generation).is_none()
     }
 
-    pub fn generation_count(&self) -> usize {
+    pub(crate) fn generation_count(&self) -> usize {
         self.generations.len()
     }
 
     /// Returns the generations whose base is complete.
-    pub fn restorable_generations(&self) -> impl Iterator<Item = &Generation> {
+    pub(crate) fn restorable_generations(&self) -> impl Iterator<Item = &Generation> {
         self.generations.iter().filter(|generation| generation.base_index.is_some())
     }
 
     /// Returns the first entry whose revision `generation` must hold, and that no generation can
     /// restore.
-    pub fn first_missing_entry(&self, generation: &Generation) -> Option<&AppliedEntry> {
+    pub(crate) fn first_missing_entry(&self, generation: &Generation) -> Option<&AppliedEntry> {
         let mut index = generation.acknowledged + 1;
         // A generation cannot continue past a hole.
         while let Some(entry) = self.entries.get(&index) {
@@ -167,7 +167,7 @@ impl Backlog {
     }
 
     /// Returns the size of the buffered entries. Each generation has its own copy of an entry.
-    pub fn unacknowledged_bytes(&self) -> usize {
+    pub(crate) fn unacknowledged_bytes(&self) -> usize {
         let mut bytes = 0;
         for generation in &self.generations {
             for (_, entry) in self.entries.range(generation.released + 1..) {
@@ -181,13 +181,13 @@ impl Backlog {
         bytes
     }
 
-    pub fn bytes_applied_since(&self, start: Micros) -> usize {
+    pub(crate) fn bytes_applied_since(&self, start: Micros) -> usize {
         let recent = self.entries.values().rev().take_while(|entry| entry.at >= start);
         recent.map(|entry| entry.bytes).sum()
     }
 
     /// Returns the size of the largest entry.
-    pub fn largest_entry(&self) -> usize {
+    pub(crate) fn largest_entry(&self) -> usize {
         self.entries.values().map(|entry| entry.bytes).max().unwrap_or(0)
     }
 }

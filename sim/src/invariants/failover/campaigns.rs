@@ -18,7 +18,7 @@ use crate::invariants::wording;
 
 /// The pre-vote requests of one process.
 #[derive(Debug, Default)]
-pub struct Campaigns {
+pub(crate) struct Campaigns {
     /// The term and start of its latest fast failover.
     failover: Option<(Term, MemberTime)>,
     /// Its latest request outside a fast failover.
@@ -26,20 +26,20 @@ pub struct Campaigns {
 }
 
 impl Campaigns {
-    pub fn begin_failover(&mut self, term: Term, now: MemberTime) {
+    pub(crate) fn begin_failover(&mut self, term: Term, now: MemberTime) {
         self.failover = Some((term, now));
     }
 
-    pub fn excuse_next(&mut self) {
+    pub(crate) fn excuse_next(&mut self) {
         self.last = None;
     }
 
     /// The election timer may restart or wait, because the member votes.
-    pub fn extend_failover(&mut self, now: MemberTime) {
+    pub(crate) fn extend_failover(&mut self, now: MemberTime) {
         self.failover = self.failover.map(|(term, _)| (term, now));
     }
 
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         cluster: &Cluster,
         member: usize,

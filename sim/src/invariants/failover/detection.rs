@@ -14,7 +14,7 @@ const LIMIT: Micros = 200 * MILLI;
 
 /// The dials of one process.
 #[derive(Debug, Default)]
-pub struct Detection {
+pub(crate) struct Detection {
     peers: BTreeMap<usize, Dials>,
     /// The leader whose process has exited, and since when nothing has hidden that.
     dead_leader: Option<(usize, MemberTime)>,
@@ -30,7 +30,7 @@ struct Dials {
 
 impl Detection {
     /// Returns whether the event is evidence that the peer is down.
-    pub fn on_link(
+    pub(crate) fn on_link(
         &mut self,
         cluster: &Cluster,
         member: usize,
@@ -63,12 +63,12 @@ impl Detection {
     }
 
     /// The member has reason to think that `peer` may be running, such as a late message.
-    pub fn restart_timer(&mut self, peer: usize) {
+    pub(crate) fn restart_timer(&mut self, peer: usize) {
         self.dead_leader.take_if(|(leader, _)| *leader == peer);
     }
 
     /// Bounds how long a member follows a dead process, whether or not it has dialed it.
-    pub fn check(&mut self, cluster: &Cluster, member: usize, ticked: bool) -> Check {
+    pub(crate) fn check(&mut self, cluster: &Cluster, member: usize, ticked: bool) -> Check {
         let leader = cluster.hosts[member].view().and_then(|view| view.leader).map(index_of);
         let dead = leader.filter(|leader| cluster.hosts[*leader].process.is_none());
         self.dead_leader.take_if(|(leader, _)| Some(*leader) != dead);
@@ -102,7 +102,7 @@ impl Detection {
     }
 
     /// The real state of a peer, for a verdict.
-    pub fn describe(&self, cluster: &Cluster, member: usize, peer: usize) -> String {
+    pub(crate) fn describe(&self, cluster: &Cluster, member: usize, peer: usize) -> String {
         let state = if cluster.hosts[peer].as_running().is_none() {
             "is down"
         } else if cluster.network.connections.is_rejected(member, peer) {

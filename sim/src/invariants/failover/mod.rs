@@ -34,7 +34,7 @@ use crate::cluster::{Cluster, Name};
 
 /// What the current process of each member has experienced.
 #[derive(Debug)]
-pub struct Failover {
+pub(crate) struct Failover {
     followers: Vec<Follower>,
     leaders: BTreeMap<Term, NodeId>,
     /// Whether the current turn requests pre-votes.
@@ -76,7 +76,7 @@ struct PreVoteRequests {
 }
 
 impl Failover {
-    pub fn new(machines: usize) -> Self {
+    pub(crate) fn new(machines: usize) -> Self {
         let followers = (0..machines).map(|_| Follower::default()).collect();
         Self { followers, leaders: BTreeMap::new(), has_campaigned: false }
     }

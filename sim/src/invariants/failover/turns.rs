@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, Name};
 
 /// When one voter must campaign.
 #[derive(Debug)]
-pub struct Turns {
+pub(crate) struct Turns {
     length: Micros,
     /// The time in which every voter but the leader has one turn.
     cycle: Micros,
@@ -31,7 +31,7 @@ pub struct Turns {
 
 impl Turns {
     /// The turns of a member that has just found `leader` down, if it is able to campaign.
-    pub fn new(cluster: &Cluster, member: usize, leader: NodeId) -> Option<Self> {
+    pub(crate) fn new(cluster: &Cluster, member: usize, leader: NodeId) -> Option<Self> {
         let configuration = cluster.raft_model.configuration_of(member);
         let voters = || configuration.voters.union(&configuration.outgoing);
         let earlier = voters().filter(|it| **it != leader && **it < id(member)).count() as u64;
@@ -49,12 +49,12 @@ impl Turns {
     }
 
     /// A better candidate has requested a pre-vote.
-    pub fn withdraw(&mut self, now: MemberTime) {
+    pub(crate) fn withdraw(&mut self, now: MemberTime) {
         (self.since, self.wait) = (now, self.cycle + self.length + TICK);
         (self.cause, self.role) = ("a better candidate's pre-vote request", RoleKind::Follower);
     }
 
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         cluster: &Cluster,
         member: usize,

@@ -33,7 +33,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The level according to the Raft log, and the handshakes of each process.
 #[derive(Debug, Default)]
-pub struct FeatureLevels {
+pub(crate) struct FeatureLevels {
     /// The entry that raised the level.
     raised_at: Option<Index>,
     /// The last entry that was examined for that.

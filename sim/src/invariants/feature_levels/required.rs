@@ -6,14 +6,14 @@ use quorate_core::api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest}
 
 /// What a transaction requires. A later variant takes precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Required {
+pub(crate) enum Required {
     Base,
     RepeatedKeys,
     /// It changes a key twice in a way that no level allows.
     Rejection,
 }
 
-pub fn required(txn: &TxnRequest) -> Required {
+pub(crate) fn required(txn: &TxnRequest) -> Required {
     of_branch(&txn.success).max(of_branch(&txn.failure))
 }
 

@@ -27,7 +27,7 @@ const PPM_PER_MILLE: u64 = 1000;
 type Violated = (Invariant, explain::Violation);
 
 /// Checks all guarantees of watches.
-pub fn watches(history: &History, counters: &mut Counters) -> Result<(), Violation> {
+pub(crate) fn watches(history: &History, counters: &mut Counters) -> Result<(), Violation> {
     let seen = check_watches(history).map_err(violation)?;
     counters.add(Counter::EventsConfirmed, seen.confirmed as u64);
     counters.add(Counter::EventsRequired, seen.required as u64);
@@ -37,7 +37,11 @@ pub fn watches(history: &History, counters: &mut Counters) -> Result<(), Violati
 }
 
 /// Checks all guarantees of leases.
-pub fn leases(history: &History, plan: &Plan, counters: &mut Counters) -> Result<(), Violation> {
+pub(crate) fn leases(
+    history: &History,
+    plan: &Plan,
+    counters: &mut Counters,
+) -> Result<(), Violation> {
     let seen = check_leases(history, plan).map_err(violation)?;
     counters.add(Counter::LeaseEndsTimed, seen.deaths as u64);
     counters.add(Counter::RenewalsChecked, seen.renewals as u64);
@@ -47,14 +51,14 @@ pub fn leases(history: &History, plan: &Plan, counters: &mut Counters) -> Result
 }
 
 /// Checks all guarantees of locks.
-pub fn locks(history: &History, counters: &mut Counters) -> Result<(), Violation> {
+pub(crate) fn locks(history: &History, counters: &mut Counters) -> Result<(), Violation> {
     let seen = check_locks(history).map_err(violation)?;
     counters.add(Counter::FencedWrites, seen.fenced as u64);
     Ok(())
 }
 
 /// Returns the first violated guarantee.
-pub fn first_violation(history: &History, plan: &Plan) -> Option<Violated> {
+pub(crate) fn first_violation(history: &History, plan: &Plan) -> Option<Violated> {
     let leases = || check_leases(history, plan).err();
     check_watches(history).err().or_else(leases).or_else(|| check_locks(history).err())
 }

@@ -28,14 +28,14 @@ const WGL_SEED_INTERVAL: u64 = 10;
 const WGL_BUDGET: Budget = Budget { steps: 100_000, states: 20_000 };
 
 /// Builds the history of a run from its records.
-pub fn history(records: Vec<Record>) -> Result<History, Violation> {
+pub(crate) fn history(records: Vec<Record>) -> Result<History, Violation> {
     History::of(records).or_else(|(location, error)| {
         Violation::of(Invariant::Linearizability, format!("malformed record, {location}: {error}"))
     })
 }
 
 /// Checks a client history. `reveal` fills in unknown outcomes from the Raft log.
-pub fn check(
+pub(crate) fn check(
     history: &History,
     plan: &Plan,
     counters: &mut Counters,
@@ -67,7 +67,7 @@ pub fn check(
 
 /// Checks the history of an application. Nothing bounds its size or concurrency, so exceeding the
 /// search budget is not a violation.
-pub fn check_application(
+pub(crate) fn check_application(
     history: &History,
     plan: &Plan,
     counters: &mut Counters,
@@ -82,7 +82,7 @@ pub fn check_application(
 
 /// A watcher that gets the same events endlessly also misses its deadline for the later ones.
 /// Returns what its responses violate in that case, and otherwise `violation`.
-pub fn cause_of_delay(history: &History, violation: Violation) -> Violation {
+pub(crate) fn cause_of_delay(history: &History, violation: Violation) -> Violation {
     use Invariant::{Liveness, WatchOrdered, WatchReliable, WatchUnique};
     if matches!(violation.invariant, WatchReliable | Liveness)
         && let Err(cause) = guarantees::watches(history, &mut Counters::default())
@@ -96,7 +96,7 @@ pub fn cause_of_delay(history: &History, violation: Violation) -> Violation {
 /// Explains how a history violates an invariant. Returns `None` if the history does not show the
 /// violation, or only with outcomes from the Raft log.
 #[must_use]
-pub fn explain(history: &History, plan: &Plan, violated: Invariant) -> Option<Explanation> {
+pub(crate) fn explain(history: &History, plan: &Plan, violated: Invariant) -> Option<Explanation> {
     let (found, finding) =
         guarantees::first_violation(history, plan).or_else(|| order_violation(history))?;
     (found == violated).then(|| explain::explain(history, &finding))

@@ -21,13 +21,13 @@ const MAX_LAG: u64 = 32;
 /// How long it must stay caught up, because right after a snapshot it always is.
 const MIN_STEADY_TIME: Micros = SECOND;
 /// The extra time for this phase, because a large snapshot is sent in small chunks.
-pub const CATCH_UP_TIME: Micros = 30 * SECOND;
+pub(crate) const CATCH_UP_TIME: Micros = 30 * SECOND;
 /// An ID that no lease has.
 const NO_LEASE: i64 = i64::MAX;
 
 /// The follower that must catch up, and its progress.
 #[derive(Clone, Copy, Debug)]
-pub struct CatchUp {
+pub(crate) struct CatchUp {
     laggard: usize,
     stage: Stage,
 }
@@ -44,7 +44,11 @@ enum Stage {
 impl Liveness {
     /// Partitions a follower while clients write, if the plan enables this check and the other
     /// members form a quorum. Returns whether it did.
-    pub fn begin_catch_up(&mut self, cluster: &mut Cluster, workloads: &mut Workloads) -> bool {
+    pub(crate) fn begin_catch_up(
+        &mut self,
+        cluster: &mut Cluster,
+        workloads: &mut Workloads,
+    ) -> bool {
         let members = cluster.hosts.len();
         let Some(leader) = cluster.leader() else { return false };
         if !cluster.plan.settings.catchup_check || !can_spare_a_follower(cluster) {
@@ -60,7 +64,7 @@ impl Liveness {
     }
 
     /// Tracks the follower's progress, and reconnects it once it needs a snapshot.
-    pub fn advance_catch_up(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn advance_catch_up(&mut self, cluster: &mut Cluster) {
         keep_leader_busy(cluster);
         let Some(CatchUp { laggard, stage }) = self.catch_up else { return };
         let Some(leader) = cluster.leader().and_then(|member| cluster.hosts[member].view()) else {
@@ -96,7 +100,7 @@ impl Liveness {
     }
 
     /// Whether the follower has caught up, and has kept up for a while.
-    pub fn has_caught_up(&self, cluster: &Cluster) -> bool {
+    pub(crate) fn has_caught_up(&self, cluster: &Cluster) -> bool {
         let since = self.catch_up.and_then(|catch_up| match catch_up.stage {
             Stage::Partitioned | Stage::Lagging => None,
             Stage::CaughtUp(since) => Some(since),

@@ -40,19 +40,19 @@ use crate::workloads::Workloads;
 const MUTE_TIME: Micros = 20 * MILLI;
 
 /// Whether a follower is to be disturbed.
-pub fn has_disturbance(cluster: &Cluster) -> bool {
+pub(crate) fn has_disturbance(cluster: &Cluster) -> bool {
     cluster.plan.settings.has_availability_check() && can_spare_a_follower(cluster)
 }
 
 /// Whether a quorum remains if any one member is partitioned.
-pub fn can_spare_a_follower(cluster: &Cluster) -> bool {
+pub(crate) fn can_spare_a_follower(cluster: &Cluster) -> bool {
     let in_service = (0..cluster.hosts.len()).filter(|member| !cluster.hosts[*member].retired);
     in_service.clone().count() > cluster.hosts.len() / 2 + 1
         && in_service.filter(|member| !cluster.is_learner(*member)).count() >= 3
 }
 
 /// Advances to the next stage once the current one has lasted long enough.
-pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut dyn Checker) {
+pub(crate) fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut dyn Checker) {
     let Some(leader) = cluster.leader() else { return };
     let Some(Disturbance { follower, stage, until, disk }) = cluster.timeline.disturbance else {
         if cluster.is_stable() {
@@ -207,7 +207,7 @@ fn enter_stage(cluster: &mut Cluster, follower: usize, stage: Stage) {
 }
 
 /// Requests a leadership transfer to `successor`.
-pub fn transfer_leadership(cluster: &mut Cluster, leader: usize, successor: usize) {
+pub(crate) fn transfer_leadership(cluster: &mut Cluster, leader: usize, successor: usize) {
     let Some(running) = cluster.hosts[leader].running() else { return };
     let (request_id, target) = (running.waiters.id(), id(successor));
     running.inbox.push(Input::Request(request_id, ConsensusRequest::MoveLeader(target)));
@@ -216,7 +216,7 @@ pub fn transfer_leadership(cluster: &mut Cluster, leader: usize, successor: usiz
 }
 
 /// Whether the disturbance is over, and the cluster is stable again.
-pub fn is_undisturbed(cluster: &Cluster, workloads: &Workloads) -> bool {
+pub(crate) fn is_undisturbed(cluster: &Cluster, workloads: &Workloads) -> bool {
     cluster.timeline.disturbance.is_some_and(|it| it.stage == Stage::Over)
         && workloads.clients.probers_done()
         && cluster.is_stable()

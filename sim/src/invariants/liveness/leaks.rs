@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Name, v2_expiry};
 use crate::workloads::Workloads;
 
 /// Describes a leaked resource, if there is one.
-pub fn find_leak(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
+pub(crate) fn find_leak(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
     find_held_resource(cluster, workloads).or_else(|| find_leftover(cluster))
 }
 

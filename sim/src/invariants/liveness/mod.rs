@@ -41,7 +41,7 @@ const LEASE_EXPIRY: Micros = 12 * SECOND;
 
 /// The state of the scenarios that follow the faults.
 #[derive(Debug, Default)]
-pub struct Liveness {
+pub(crate) struct Liveness {
     /// When leadership is next transferred.
     next_leader_change: Option<Micros>,
     catch_up: Option<CatchUp>,
@@ -49,7 +49,7 @@ pub struct Liveness {
 
 impl Liveness {
     /// Checks the progress of the cluster, and advances through the phases.
-    pub fn inspect(
+    pub(crate) fn inspect(
         &mut self,
         cluster: &mut Cluster,
         workloads: &mut Workloads,

@@ -8,7 +8,7 @@ use quorate_core::wal::{self, FileOp, Found, Layout, ReadDisk, SECTOR};
 use crate::env::disk::Disk;
 
 /// Returns the number of unneeded files in a WAL.
-pub fn spare_files(log: &Disk, layout: Layout) -> u64 {
+pub(crate) fn spare_files(log: &Disk, layout: Layout) -> u64 {
     let Ok(mut names) = log.list();
     names.retain(|name| name.starts_with('0')); // Segments and preallocated files are numbered.
     names.sort();

@@ -34,7 +34,12 @@ impl Users {
 
 impl Permissions {
     /// Authentication succeeds, or fails for a valid reason.
-    pub fn check_login(&self, cluster: &Cluster, member: usize, result: &CallResult) -> Check {
+    pub(crate) fn check_login(
+        &self,
+        cluster: &Cluster,
+        member: usize,
+        result: &CallResult,
+    ) -> Check {
         let what = match result {
             Ok(Response::LoggedIn(..)) => return Ok(()),
             // The password may be mistyped, or the user deleted.
@@ -62,7 +67,7 @@ impl Permissions {
     }
 
     /// Checks the result of a read with a JWT. The member's store has not changed since the read.
-    pub fn check_jwt_read(
+    pub(crate) fn check_jwt_read(
         &mut self,
         cluster: &Cluster,
         member: usize,

@@ -40,7 +40,7 @@ use crate::invariants::wording;
 
 /// A model of users and roles, built from the Raft log.
 #[derive(Debug, Default)]
-pub struct Permissions {
+pub(crate) struct Permissions {
     /// The users and roles, by the index of the entry that changed them.
     states: BTreeMap<u64, Users>,
     /// The index of the entry that created each revision.
@@ -321,7 +321,7 @@ fn keys_of_leases(store: &Store, command: &Command) -> Vec<Vec<u8>> {
 }
 
 /// Whether the error means that the caller lacks a permission or is not authenticated.
-pub const fn is_denial(reason: RequestError) -> bool {
+pub(crate) const fn is_denial(reason: RequestError) -> bool {
     matches!(
         reason,
         RequestError::PermissionDenied | RequestError::UserEmpty | RequestError::InvalidToken
@@ -418,7 +418,11 @@ fn command_denial(
 }
 
 /// Returns the reason why a caller may not access all of these keys, if any.
-pub fn access_denial(users: &Users, login: Option<&Login>, accesses: Accesses) -> Option<String> {
+pub(crate) fn access_denial(
+    users: &Users,
+    login: Option<&Login>,
+    accesses: Accesses,
+) -> Option<String> {
     let Some(login) = login else { return Some("the caller is not authenticated".to_owned()) };
     if !users.is_valid(login) {
         return Some(format!("the token of {} is no longer valid", login.user));
@@ -434,19 +438,19 @@ fn user_name(login: Option<&Login>) -> &str {
     login.map_or("nobody", |login| &login.user)
 }
 
-pub fn range_access(access: Access, key: &Bytes, end: &Bytes) -> Accesses {
+pub(crate) fn range_access(access: Access, key: &Bytes, end: &Bytes) -> Accesses {
     vec![(access, key.clone(), end.clone())]
 }
 
-pub fn key_access(access: Access, key: &[u8]) -> (Access, Bytes, Bytes) {
+pub(crate) fn key_access(access: Access, key: &[u8]) -> (Access, Bytes, Bytes) {
     (access, Bytes::copy_from_slice(key), Bytes::new())
 }
 
-pub fn of_range(range: &RangeRequest) -> Accesses {
+pub(crate) fn of_range(range: &RangeRequest) -> Accesses {
     range_access(Access::Read, &range.key, &range.range_end)
 }
 
-pub fn of_put(put: &PutRequest) -> Accesses {
+pub(crate) fn of_put(put: &PutRequest) -> Accesses {
     let mut accesses = range_access(Access::Write, &put.key, &Bytes::new());
     if put.prev_kv {
         accesses.extend(range_access(Access::Read, &put.key, &Bytes::new()));
@@ -454,7 +458,7 @@ pub fn of_put(put: &PutRequest) -> Accesses {
     accesses
 }
 
-pub fn of_delete(delete: &DeleteRangeRequest) -> Accesses {
+pub(crate) fn of_delete(delete: &DeleteRangeRequest) -> Accesses {
     let mut accesses = range_access(Access::Write, &delete.key, &delete.range_end);
     if delete.prev_kv {
         accesses.extend(range_access(Access::Read, &delete.key, &delete.range_end));
@@ -462,7 +466,7 @@ pub fn of_delete(delete: &DeleteRangeRequest) -> Accesses {
     accesses
 }
 
-pub fn of_txn(txn: &TxnRequest) -> Accesses {
+pub(crate) fn of_txn(txn: &TxnRequest) -> Accesses {
     let compares =
         txn.compare.iter().flat_map(|it| range_access(Access::Read, &it.key, &it.range_end));
     let operations = operations(txn).flat_map(|operation| match &operation.request {

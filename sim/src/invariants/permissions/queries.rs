@@ -83,7 +83,7 @@ impl Users {
 
 impl Permissions {
     /// Checks the result of an auth query. The member's store has not changed since the query.
-    pub fn check_roles(
+    pub(crate) fn check_roles(
         &mut self,
         cluster: &Cluster,
         member: usize,

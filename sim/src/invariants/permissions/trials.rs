@@ -29,7 +29,7 @@ const KEYS: u64 = 7;
 const LEASES: u64 = 4;
 
 /// Describes a request that the store would wrongly permit or deny, if a trial finds one.
-pub fn find_wrong_decision(store: &Store, users: &Users, rng: KeyedRng) -> Option<String> {
+pub(crate) fn find_wrong_decision(store: &Store, users: &Users, rng: KeyedRng) -> Option<String> {
     let trials = if users.auth_enabled { TRIALS } else { 0 };
     (0..trials).find_map(|nth| trial(store, users, rng.of(nth)))
 }

@@ -15,7 +15,7 @@ use crate::workloads::auth_queries::ROOT;
 
 /// Users and roles, as of some entry.
 #[derive(Clone, Debug, Default)]
-pub struct Users {
+pub(crate) struct Users {
     pub auth_enabled: bool,
     /// The auth revision.
     pub revision: u64,
@@ -26,7 +26,7 @@ pub struct Users {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct User {
+pub(crate) struct User {
     password: String,
     pub roles: BTreeSet<String>,
     /// The auth revision at which its password was last set.
@@ -35,29 +35,29 @@ pub struct User {
 
 /// A kind of access to a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Access {
+pub(crate) enum Access {
     Read,
     Write,
 }
 
 impl Users {
-    pub fn is_root(&self, name: &str) -> bool {
+    pub(crate) fn is_root(&self, name: &str) -> bool {
         self.users.get(name).is_some_and(|user| user.roles.contains(ROOT))
     }
 
     /// Whether the user exists. Any other caller may be denied everything.
-    pub fn has(&self, login: Option<&Login>) -> bool {
+    pub(crate) fn has(&self, login: Option<&Login>) -> bool {
         login.is_some_and(|login| self.users.contains_key(&*login.user))
     }
 
     /// Whether a login is still valid. One from a client certificate always is.
-    pub fn is_valid(&self, login: &Login) -> bool {
+    pub(crate) fn is_valid(&self, login: &Login) -> bool {
         let since = self.users.get(&*login.user).map_or(u64::MAX, |user| user.since);
         login.revision.is_none_or(|revision| revision >= since.max(self.since))
     }
 
     /// Whether a user may access every key of a range.
-    pub fn may(&self, name: &str, access: Access, range: KeyRange<'_>) -> bool {
+    pub(crate) fn may(&self, name: &str, access: Access, range: KeyRange<'_>) -> bool {
         let Some(user) = self.users.get(name) else { return false };
         if user.roles.contains(ROOT) {
             return true;
@@ -73,7 +73,7 @@ impl Users {
     }
 
     /// Returns every error with which a change may be rejected. If there is none, it must succeed.
-    pub fn possible_errors(&self, change: &Change) -> Vec<RequestError> {
+    pub(crate) fn possible_errors(&self, change: &Change) -> Vec<RequestError> {
         let mut reasons = Vec::new();
         let mut add = |error, holds: bool| reasons.extend(holds.then_some(error));
         let (has_user, has_role) = (
@@ -145,7 +145,7 @@ impl Users {
     }
 
     /// Applies a change that the store has accepted. `revision` is the auth revision after it.
-    pub fn apply(&mut self, change: &Change, revision: u64) {
+    pub(crate) fn apply(&mut self, change: &Change, revision: u64) {
         self.revision = revision;
         match change {
             Change::Enable(_) => self.auth_enabled = true,
@@ -195,7 +195,7 @@ impl Users {
     }
 
     /// Describes how a store's users and roles differ from the model, if they do.
-    pub fn difference(&self, store: &Store) -> Option<String> {
+    pub(crate) fn difference(&self, store: &Store) -> Option<String> {
         let actual = store.auth_status().enabled;
         if actual != self.auth_enabled {
             return Some(format!(

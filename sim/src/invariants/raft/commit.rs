@@ -10,7 +10,7 @@ use crate::invariants::wording;
 
 /// One entry of the committed log.
 #[derive(Clone, Copy, Debug)]
-pub struct Committed {
+pub(crate) struct Committed {
     pub digest: EntryDigest,
     /// The term in which it was committed.
     pub commit_term: Term,

@@ -17,7 +17,7 @@ use crate::cluster::member_time::MemberTime;
 
 /// When a leader last heard from each peer.
 #[derive(Debug, Default)]
-pub struct Contact {
+pub(crate) struct Contact {
     now: MemberTime,
     heard: BTreeMap<NodeId, MemberTime>,
     /// When it became leader or its configuration last changed.
@@ -29,20 +29,20 @@ pub struct Contact {
 
 impl Contact {
     /// Records messages from these members.
-    pub fn hear(&mut self, senders: impl Iterator<Item = NodeId>) {
+    pub(crate) fn hear(&mut self, senders: impl Iterator<Item = NodeId>) {
         self.heard.extend(senders.map(|sender| (sender, self.now)));
     }
 
     /// Restarts the timers. This is called while the member is not the leader, and when a quorum
     /// has just elected it.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.since = self.now;
         self.stuck = [None; 2];
     }
 
     /// Returns how long the leader's WAL and its store have each made no progress despite pending
     /// committed entries.
-    pub fn stall_times(&mut self, view: &View) -> [Micros; 2] {
+    pub(crate) fn stall_times(&mut self, view: &View) -> [Micros; 2] {
         let parts = [(view.durable, view.commit), (view.applied, view.commit.min(view.durable))];
         for (stuck, (reached, goal)) in self.stuck.iter_mut().zip(parts) {
             let before = stuck.filter(|(end, _)| *end == reached);
@@ -55,7 +55,7 @@ impl Contact {
     }
 
     /// Advances the leader's time by one tick. Returns whether its configuration has changed.
-    pub fn tick(&mut self, configuration: &Configuration) -> bool {
+    pub(crate) fn tick(&mut self, configuration: &Configuration) -> bool {
         self.now.advance(Ticks(1));
         let has_changed = self.configuration != *configuration;
         if has_changed {
@@ -67,13 +67,13 @@ impl Contact {
 
     /// Whether the leader has heard from a quorum, including itself, within this time. A new leader
     /// or configuration gets that time as a grace period.
-    pub fn has_quorum(&self, leader: NodeId, within: Micros) -> bool {
+    pub(crate) fn has_quorum(&self, leader: NodeId, within: Micros) -> bool {
         self.now.usable_since(self.since) <= within
             || self.has_heard(&self.configuration, leader, within)
     }
 
     /// Like `has_quorum`, for the given voters and without a grace period.
-    pub fn has_heard(&self, voters: &Configuration, leader: NodeId, within: Micros) -> bool {
+    pub(crate) fn has_heard(&self, voters: &Configuration, leader: NodeId, within: Micros) -> bool {
         let heard =
             |node| self.heard.get(&node).is_some_and(|at| self.now.usable_since(*at) <= within);
         spec::is_quorum(voters, |node| node == leader || heard(node))

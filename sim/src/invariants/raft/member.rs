@@ -13,7 +13,7 @@ use crate::invariants::wording;
 
 /// What the Raft checker knows of a member. It survives a crash, as the disk does.
 #[derive(Debug)]
-pub struct MemberModel {
+pub(crate) struct MemberModel {
     member: usize,
     /// The log after all requested writes.
     pub requested: LogModel,
@@ -32,7 +32,7 @@ pub struct MemberModel {
 }
 
 impl MemberModel {
-    pub fn new(member: usize, initial: LogModel) -> Self {
+    pub(crate) fn new(member: usize, initial: LogModel) -> Self {
         Self {
             member,
             requested: initial.clone(),
@@ -46,17 +46,17 @@ impl MemberModel {
         }
     }
 
-    pub fn durable_vote(&self, term: Term) -> Option<NodeId> {
+    pub(crate) fn durable_vote(&self, term: Term) -> Option<NodeId> {
         self.votes.get(&term).copied()
     }
 
     /// Returns the last entry that it acknowledged and then lost, until its log has caught up.
-    pub fn lost_ack(&self) -> Option<LogId> {
+    pub(crate) fn lost_ack(&self) -> Option<LogId> {
         self.lost_ack
     }
 
     /// Checks and adopts the log that a restart recovered.
-    pub fn on_start(&mut self, recovered: LogModel, promised: Option<LogId>) -> Check {
+    pub(crate) fn on_start(&mut self, recovered: LogModel, promised: Option<LogId>) -> Check {
         self.check_start(&recovered, promised)?;
         self.pending.clear();
         self.note_vote(recovered.hard);
@@ -69,7 +69,7 @@ impl MemberModel {
     /// Checks that a restart recovers everything durable, plus any prefix of the pending writes. It
     /// must also remember the last entry that it acknowledged and lost (`promised`), until its log
     /// has caught up.
-    pub fn check_start(&self, recovered: &LogModel, promised: Option<LogId>) -> Check {
+    pub(crate) fn check_start(&self, recovered: &LogModel, promised: Option<LogId>) -> Check {
         if !self.any_possible_state(|state| state.matches_recovered(recovered)) {
             let what = format!(
                 "{} restarts with {} and entries up to {}; expected what it had persisted: {} \
@@ -107,7 +107,7 @@ impl MemberModel {
     }
 
     /// Checks and adopts the log that results from repairing a corrupted WAL.
-    pub fn on_repaired(&mut self, recovered: LogModel, promised: Option<LogId>) -> Check {
+    pub(crate) fn on_repaired(&mut self, recovered: LogModel, promised: Option<LogId>) -> Check {
         self.check_repaired(&recovered, promised)?;
         self.note_vote(recovered.hard); // It may not have been synced before.
         self.on_loss(recovered);
@@ -118,7 +118,7 @@ impl MemberModel {
     /// Checks a repaired log. Either it is a suffix of the durable log, or it records where that
     /// log ended and has a higher term, so that no leader relies on the lost entries. Entries lost
     /// to an earlier corruption are not expected.
-    pub fn check_repaired(&self, recovered: &LogModel, promised: Option<LogId>) -> Check {
+    pub(crate) fn check_repaired(&self, recovered: &LogModel, promised: Option<LogId>) -> Check {
         let last = self.durable.last_id();
         let covers_loss = |promised: LogId| {
             promised.is_as_recent_as(last) && recovered.hard.term > self.durable.hard.term
@@ -152,7 +152,7 @@ impl MemberModel {
     }
 
     /// Records that the disk was lost or replaced. The model still remembers earlier votes.
-    pub fn on_loss(&mut self, recovered: LogModel) {
+    pub(crate) fn on_loss(&mut self, recovered: LogModel) {
         self.pending.clear();
         self.lost_ack = None;
         self.lost.push(self.durable.clone());
@@ -161,32 +161,32 @@ impl MemberModel {
     }
 
     /// Whether this entry is durable, or was before a loss of data.
-    pub fn ever_persisted(&self, index: Index, term: Term) -> bool {
+    pub(crate) fn ever_persisted(&self, index: Index, term: Term) -> bool {
         self.lost.iter().chain([&self.durable]).any(|log_model| log_model.covers(index, term))
     }
 
     /// Whether the leader of `term` may believe that this member has entries: it has some, or lost
     /// them in that term or later.
-    pub fn holds_any(&self, term: Term) -> bool {
+    pub(crate) fn holds_any(&self, term: Term) -> bool {
         let lost = self.lost.iter().filter(|log_model| log_model.hard.term >= term);
         lost.chain([&self.durable]).any(|log_model| log_model.last() > Index(0))
     }
 
     /// Returns the term of the entry that precedes a write's entries. If the write also resets the
     /// log to a snapshot, that is the snapshot's last entry.
-    pub fn term_before(&self, change: &LogWrite) -> Option<Term> {
+    pub(crate) fn term_before(&self, change: &LogWrite) -> Option<Term> {
         let before = Index(change.first.0.checked_sub(1)?);
         let base = change.discard.filter(|discard| discard.index == before);
         base.map(|base| base.term).or_else(|| self.requested.term_at(before))
     }
 
-    pub fn on_write(&mut self, change: LogWrite) -> usize {
+    pub(crate) fn on_write(&mut self, change: LogWrite) -> usize {
         let replaced = self.requested.apply(&change);
         self.pending.push_back(change);
         replaced
     }
 
-    pub fn on_receipt(&mut self, number: u64, is_synced: bool) -> Check {
+    pub(crate) fn on_receipt(&mut self, number: u64, is_synced: bool) -> Check {
         if !is_synced {
             let what =
                 format!("{} treats WAL write w{number} as persisted before its fsync", self.name());
@@ -213,7 +213,7 @@ impl MemberModel {
     }
 
     /// Checks that a vote, vote request or acknowledgment is durable before it is sent.
-    pub fn on_send(&self, envelope: &Envelope) -> Check {
+    pub(crate) fn on_send(&self, envelope: &Envelope) -> Check {
         let term = envelope.term;
         let is_valid = match &envelope.message {
             Message::RequestVoteResponse { vote_granted: true } => {
@@ -255,7 +255,7 @@ impl MemberModel {
 
     /// Whether it cannot vote for another candidate in `term`, even after a restart: its vote is
     /// durable, or a later term is.
-    pub fn cannot_vote_otherwise(&self, term: Term, candidate: NodeId) -> bool {
+    pub(crate) fn cannot_vote_otherwise(&self, term: Term, candidate: NodeId) -> bool {
         match self.durable_vote(term) {
             Some(vote) => vote == candidate,
             None => self.durable.hard.term > term,
@@ -278,7 +278,7 @@ impl MemberModel {
         durable.hard.term >= term && held
     }
 
-    pub fn on_turn(&mut self, turn: &Turn) -> Check {
+    pub(crate) fn on_turn(&mut self, turn: &Turn) -> Check {
         let Turn { before, after } = turn;
         let revoted =
             after.term == before.term && before.vote.is_some() && after.vote != before.vote;
@@ -321,7 +321,7 @@ impl MemberModel {
         Ok(())
     }
 
-    pub fn on_apply(&mut self, entry: &Entry) -> Check {
+    pub(crate) fn on_apply(&mut self, entry: &Entry) -> Check {
         if self.applied != Index(0) && entry.index != self.applied.next() {
             let what = format!(
                 "{} applies entry {}; expected entry {} next",
@@ -335,7 +335,7 @@ impl MemberModel {
         Ok(())
     }
 
-    pub fn on_install(&mut self, index: Index) -> Check {
+    pub(crate) fn on_install(&mut self, index: Index) -> Check {
         if index <= self.applied {
             let what = format!(
                 "{} installs a snapshot at index {index}; expected one after its applied index {}",
@@ -348,7 +348,7 @@ impl MemberModel {
         Ok(())
     }
 
-    pub fn on_revision(&mut self, revision: i64) -> Check {
+    pub(crate) fn on_revision(&mut self, revision: i64) -> Check {
         if revision < self.revision {
             let what = format!(
                 "the revision of {} decreases from {} to {revision}",

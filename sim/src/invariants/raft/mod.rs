@@ -47,7 +47,7 @@ type Check = Result<(), Violation>;
 
 /// The models of all members, and the cluster-wide state.
 #[derive(Debug)]
-pub struct RaftChecker {
+pub(crate) struct RaftChecker {
     members: Vec<MemberModel>,
     contacts: Vec<Contact>,
     voters: Voters,
@@ -67,7 +67,11 @@ impl RaftChecker {
     /// Creates a checker for `machines` machines. The logs of the first `members` contain the
     /// bootstrap entry, and the others are empty.
     #[must_use]
-    pub fn new((members, machines): (usize, usize), hard: HardState, bootstrap: &Entry) -> Self {
+    pub(crate) fn new(
+        (members, machines): (usize, usize),
+        hard: HardState,
+        bootstrap: &Entry,
+    ) -> Self {
         let log_model = LogModel::new(hard, LogId::default(), std::slice::from_ref(bootstrap));
         let digest = EntryDigest::of(bootstrap);
         let model = |member| if member < members { log_model.clone() } else { LogModel::default() };

@@ -9,17 +9,17 @@ use crate::cluster::raft_model::State;
 
 /// The states of all stores, by the last entry that was applied.
 #[derive(Debug, Default)]
-pub struct States(FastMap<u64, State>);
+pub(crate) struct States(FastMap<u64, State>);
 
 impl States {
     /// Compares a store's state after entry `index` with that of the other stores.
-    pub fn on_state(&mut self, member: usize, index: Index, state: State) -> Check {
+    pub(crate) fn on_state(&mut self, member: usize, index: Index, state: State) -> Check {
         let known = *self.0.entry(index.0).or_insert(state);
         check_equal(member, index, (state, known), Invariant::ReplicaEquality)
     }
 
     /// Checks and records the state of a store that was loaded from its backend or from a snapshot.
-    pub fn on_load(&mut self, member: usize, index: Index, state: State) -> Check {
+    pub(crate) fn on_load(&mut self, member: usize, index: Index, state: State) -> Check {
         self.check_load(member, index, state)?;
         self.0.entry(index.0).or_insert(state);
         Ok(())
@@ -27,7 +27,7 @@ impl States {
 
     /// Checks that a loaded store equals every other store at that index. The revision matters
     /// most, because otherwise a revision could be used twice.
-    pub fn check_load(&self, member: usize, index: Index, state: State) -> Check {
+    pub(crate) fn check_load(&self, member: usize, index: Index, state: State) -> Check {
         let known = self.0.get(&index.0).copied().unwrap_or(state);
         let invariant = if known.revision == state.revision {
             Invariant::ReplicaEquality

@@ -18,7 +18,7 @@ use crate::invariants::wording;
 
 /// All configurations that were ever written.
 #[derive(Debug, Default)]
-pub struct Voters {
+pub(crate) struct Voters {
     written: BTreeMap<(Index, Term), Configuration>,
     /// The last one that was committed.
     committed: Configuration,
@@ -28,7 +28,7 @@ pub struct Voters {
 
 impl Voters {
     /// Records a written entry. Returns its configuration, if it has one and was not seen before.
-    pub fn record(&mut self, entry: &Entry) -> Option<&Configuration> {
+    pub(crate) fn record(&mut self, entry: &Entry) -> Option<&Configuration> {
         let LogId { index, term } = entry.id();
         if self.written.contains_key(&(index, term)) {
             return None;
@@ -38,12 +38,12 @@ impl Voters {
     }
 
     /// Returns the latest configuration in a member's log.
-    pub fn in_force(&self, member: &MemberModel, committed: &[Committed]) -> &Configuration {
+    pub(crate) fn in_force(&self, member: &MemberModel, committed: &[Committed]) -> &Configuration {
         self.in_force_at(member, committed, Index(u64::MAX))
     }
 
     /// Like `in_force`, but ignores entries after `last`.
-    pub fn in_force_at(
+    pub(crate) fn in_force_at(
         &self,
         member: &MemberModel,
         committed: &[Committed],
@@ -54,7 +54,7 @@ impl Voters {
     }
 
     /// Whether a member knows that the configuration in its log is committed.
-    pub fn knows_committed(
+    pub(crate) fn knows_committed(
         &self,
         member: &MemberModel,
         committed: &[Committed],
@@ -83,25 +83,25 @@ impl Voters {
 
     /// Returns the voter sets of the last committed configuration, and of all that may still be
     /// committed.
-    pub fn sets(&self, committed: Index) -> impl Iterator<Item = &BTreeSet<NodeId>> {
+    pub(crate) fn sets(&self, committed: Index) -> impl Iterator<Item = &BTreeSet<NodeId>> {
         let open = self.written.range((committed.next(), Term(0))..).map(|(_, next)| next);
         let sets = open.chain([&self.committed]).flat_map(|each| [&each.voters, &each.outgoing]);
         sets.filter(|set| !set.is_empty())
     }
 
     /// The configuration that was committed last.
-    pub fn last_committed(&self) -> &Configuration {
+    pub(crate) fn last_committed(&self) -> &Configuration {
         &self.committed
     }
 
     /// Whether the last committed configuration has a single voter.
-    pub fn has_one_voter(&self) -> bool {
+    pub(crate) fn has_one_voter(&self) -> bool {
         self.committed.all().count() == 1
     }
 
     /// Records a committed entry. If it changes the configuration, every old quorum must intersect
     /// every new one.
-    pub fn commit(&mut self, index: Index, term: Term) -> Check {
+    pub(crate) fn commit(&mut self, index: Index, term: Term) -> Check {
         let Some(next) = self.written.get(&(index, term)) else { return Ok(()) };
         let before = std::mem::replace(&mut self.committed, next.clone());
         self.changes += 1;
@@ -119,7 +119,7 @@ impl Voters {
 
 /// Checks that a leader never appends a configuration in which it is not a voter. It must transfer
 /// leadership first.
-pub fn check_leader_stays_voter(member: usize, write: &Write, turn: &Turn) -> Check {
+pub(crate) fn check_leader_stays_voter(member: usize, write: &Write, turn: &Turn) -> Check {
     let id = NodeId(member as u64 + 1);
     let own = write.entries.iter().filter(|entry| turn.led() && entry.term == turn.after.term);
     match own
@@ -139,7 +139,7 @@ pub fn check_leader_stays_voter(member: usize, write: &Write, turn: &Turn) -> Ch
 }
 
 /// Whether every quorum of one configuration intersects every quorum of the other.
-pub fn quorums_overlap(one: &Configuration, other: &Configuration) -> bool {
+pub(crate) fn quorums_overlap(one: &Configuration, other: &Configuration) -> bool {
     let all: Vec<NodeId> = one.all().chain(other.all()).collect();
     let max_id = all.iter().map(|node| node.0).max().unwrap_or(0);
     (0_u32..1 << max_id).all(|set| {

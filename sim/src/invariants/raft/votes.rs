@@ -19,12 +19,12 @@ use crate::invariants::wording;
 
 /// The most recent last entry in each candidate's vote requests, per term.
 #[derive(Debug, Default)]
-pub struct Candidacies(BTreeMap<(NodeId, Term), LogId>);
+pub(crate) struct Candidacies(BTreeMap<(NodeId, Term), LogId>);
 
 impl Candidacies {
     /// Checks an outgoing message. `lost_ack` is the last entry that its sender acknowledged and
     /// lost, if any.
-    pub fn on_send(&mut self, envelope: &Envelope, lost_ack: Option<LogId>) -> Check {
+    pub(crate) fn on_send(&mut self, envelope: &Envelope, lost_ack: Option<LogId>) -> Check {
         let Envelope { from, to, term, .. } = *envelope;
         if let Message::RequestVote { last_log: last } = envelope.message {
             let known = self.0.entry((from, term)).or_insert(last);

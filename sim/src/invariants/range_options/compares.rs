@@ -9,7 +9,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use crate::base::spec;
 
 /// Whether a compare holds for the key-values of its range (TX-4, TX-5).
-pub fn holds(compare: &Compare, kvs: &[KeyValue]) -> bool {
+pub(crate) fn holds(compare: &Compare, kvs: &[KeyValue]) -> bool {
     let compare = spec::canonical_compare(compare);
     let order = |kv: &KeyValue| match compare.target_union.as_ref().expect("it is canonical") {
         TargetUnion::Version(wanted) => kv.version.cmp(wanted),

@@ -2,7 +2,7 @@
 //!
 //! The history checkers cover plain ranges, so the expected result is computed naively from one.
 
-pub mod compares;
+pub(crate) mod compares;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -27,13 +27,13 @@ use crate::invariants::wording;
 
 /// The pending reads, by call number.
 #[derive(Debug, Default)]
-pub struct RangeOptions {
+pub(crate) struct RangeOptions {
     pending: BTreeMap<u32, FieldRead>,
 }
 
 /// A pending read.
 #[derive(Clone, Debug)]
-pub struct FieldRead {
+pub(crate) struct FieldRead {
     range: RangeRequest,
     /// The compares, if the read is part of a transaction.
     compares: Vec<Compare>,
@@ -173,7 +173,7 @@ fn check_encoded(
 }
 
 /// Computes the expected response to a request from all key-values of its range.
-pub fn expected(request: &RangeRequest, all: RangeResponse) -> RangeResponse {
+pub(crate) fn expected(request: &RangeRequest, all: RangeResponse) -> RangeResponse {
     let (count, mut kvs) = (all.count, all.kvs);
     if request.count_only {
         return RangeResponse { header: None, kvs: Vec::new(), more: false, count };

@@ -29,7 +29,7 @@ use crate::invariants::wording;
 const INTERVAL: Micros = 400 * MILLI;
 
 #[derive(Debug, Default)]
-pub struct Restores {
+pub(crate) struct Restores {
     /// The state after each entry, and when it was first applied.
     states: BTreeMap<Index, (State, Micros)>,
     due: Micros,
@@ -37,7 +37,7 @@ pub struct Restores {
 
 /// Everything except the keys, whose history the model retains.
 #[derive(PartialEq, Debug)]
-pub struct State {
+pub(crate) struct State {
     revision: i64,
     compacted: i64,
     leases: Vec<(LeaseId, Index, Seconds)>,
@@ -62,7 +62,7 @@ impl State {
         }
     }
 
-    pub fn expected(model: &Reference, store: &Store) -> Self {
+    pub(crate) fn expected(model: &Reference, store: &Store) -> Self {
         Self {
             revision: model.keys.revision,
             compacted: model.keys.compacted.unwrap_or(0),
@@ -78,11 +78,11 @@ fn grants(leases: impl Iterator<Item = (LeaseId, Span)>) -> Vec<(LeaseId, Index,
 }
 
 impl Restores {
-    pub fn record(&mut self, index: Index, state: State, now: Micros) {
+    pub(crate) fn record(&mut self, index: Index, state: State, now: Micros) {
         self.states.insert(index, (state, now));
     }
 
-    pub fn check_sometimes(&mut self, cluster: &Cluster, keys: &Keys) -> Check {
+    pub(crate) fn check_sometimes(&mut self, cluster: &Cluster, keys: &Keys) -> Check {
         if cluster.now < self.due {
             return Ok(());
         }

@@ -14,7 +14,7 @@ use crate::invariants::wording;
 
 /// All key-values, with their full history.
 #[derive(Debug)]
-pub struct Keys {
+pub(crate) struct Keys {
     /// The current revision.
     pub revision: i64,
     /// The compact revision, or `None` before the first compaction.
@@ -32,17 +32,17 @@ impl Default for Keys {
 
 impl Keys {
     /// Starts a new entry.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         self.changes.clear();
     }
 
     /// Returns the key-value of a key at a revision.
-    pub fn get(&self, key: &[u8], at: i64) -> Option<&KeyValue> {
+    pub(crate) fn get(&self, key: &[u8], at: i64) -> Option<&KeyValue> {
         kv_at(self.history.get(key)?, at)
     }
 
     /// Returns the key-values of a range at a revision.
-    pub fn within(&self, key: &[u8], range_end: &[u8], at: i64) -> Vec<KeyValue> {
+    pub(crate) fn within(&self, key: &[u8], range_end: &[u8], at: i64) -> Vec<KeyValue> {
         let range = KeyRange::new(key, range_end);
         let from_key = self
             .history
@@ -52,12 +52,12 @@ impl Keys {
     }
 
     /// Whether a put uses `ignore_value` or `ignore_lease` on a missing key.
-    pub fn requires_missing_key(&self, put: &PutRequest) -> bool {
+    pub(crate) fn requires_missing_key(&self, put: &PutRequest) -> bool {
         (put.ignore_value || put.ignore_lease) && self.get(&put.key, self.revision).is_none()
     }
 
     /// Executes a put.
-    pub fn put(&mut self, put: &PutRequest) -> PutResponse {
+    pub(crate) fn put(&mut self, put: &PutRequest) -> PutResponse {
         let before = self.get(&put.key, self.revision).cloned();
         let at = self.next_revision();
         let previous = before.as_ref();
@@ -81,7 +81,7 @@ impl Keys {
     }
 
     /// Deletes the keys of a range.
-    pub fn delete(&mut self, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
+    pub(crate) fn delete(&mut self, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
         let deleted = self.within(&delete.key, &delete.range_end, self.revision);
         self.delete_all(&deleted);
         DeleteRangeResponse {
@@ -92,14 +92,14 @@ impl Keys {
     }
 
     /// Deletes the keys attached to a lease.
-    pub fn delete_attached(&mut self, lease: i64) {
+    pub(crate) fn delete_attached(&mut self, lease: i64) {
         let present = self.history.values().filter_map(|all| kv_at(all, self.revision));
         let deleted: Vec<KeyValue> = present.filter(|kv| kv.lease == lease).cloned().collect();
         self.delete_all(&deleted);
     }
 
     /// Describes how a store's events differ from the model's, if they do.
-    pub fn difference(&self, written: &[Written], lacks_previous: bool) -> Option<String> {
+    pub(crate) fn difference(&self, written: &[Written], lacks_previous: bool) -> Option<String> {
         let same = written.len() == self.changes.len()
             && written.iter().zip(&self.changes).zip(0..).all(|((written, change), sub)| {
                 let (key, after, before) = change;
@@ -196,6 +196,6 @@ fn describe_event(Event { revision: (main, sub), key, kv, prev_kv }: &Event) -> 
 
 /// Returns a header with only the revision. The responding member fills in the rest.
 #[allow(clippy::unnecessary_wraps, reason = "it is the field of a message")]
-pub fn header(revision: i64) -> Option<ResponseHeader> {
+pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }

@@ -11,7 +11,7 @@ use crate::invariants::wording;
 
 /// The current and the removed members.
 #[derive(Debug, Default)]
-pub struct Members {
+pub(crate) struct Members {
     listed: BTreeMap<u64, Member>,
     /// The voters, including the outgoing ones of a joint configuration.
     voters: BTreeSet<u64>,
@@ -22,13 +22,13 @@ pub struct Members {
 
 impl Members {
     /// Sets the initial members.
-    pub fn bootstrap(&mut self, members: &[Member]) {
+    pub(crate) fn bootstrap(&mut self, members: &[Member]) {
         self.listed = members.iter().map(|member| (member.id, member.clone())).collect();
         self.voters = self.listed.keys().copied().collect();
     }
 
     /// Records a member's name and client URLs.
-    pub fn publish(&mut self, publish: &Publish) {
+    pub(crate) fn publish(&mut self, publish: &Publish) {
         if let Some(member) = self.listed.get_mut(&publish.id) {
             member.name.clone_from(&publish.name);
             member.client_ur_ls.clone_from(&publish.client_urls);
@@ -36,7 +36,7 @@ impl Members {
     }
 
     /// Applies a new voter configuration, and completes the removals that waited for it.
-    pub fn set_voters(&mut self, voters: &Voters) {
+    pub(crate) fn set_voters(&mut self, voters: &Voters) {
         self.voters = voters.voters.iter().chain(&voters.outgoing).copied().collect();
         let current = &self.voters;
         for gone in self.leaving.extract_if(.., |id| !current.contains(id)) {
@@ -46,7 +46,7 @@ impl Members {
     }
 
     /// Reports each error with which a change may be rejected.
-    pub fn possible_errors(
+    pub(crate) fn possible_errors(
         &self,
         request: &MemberChange,
         add: &mut impl FnMut(RequestError, bool),
@@ -111,7 +111,7 @@ impl Members {
     }
 
     /// Applies a valid change.
-    pub fn change(&mut self, request: &MemberChange) {
+    pub(crate) fn change(&mut self, request: &MemberChange) {
         match &request.change {
             Some(Change::Add(member)) => drop(self.listed.insert(member.id, member.clone())),
             Some(Change::Remove(id)) if self.voters.contains(id) => drop(self.leaving.insert(*id)),
@@ -132,12 +132,12 @@ impl Members {
     }
 
     /// Whether a change removes a member that is still a voter.
-    pub fn is_unfinished(&self, request: &MemberChange) -> bool {
+    pub(crate) fn is_unfinished(&self, request: &MemberChange) -> bool {
         matches!(request.change, Some(Change::Remove(id)) if self.leaving.contains(&id))
     }
 
     /// Describes how a store's member list differs from the model's, if it does.
-    pub fn difference(&self, actual: &[Member]) -> Option<String> {
+    pub(crate) fn difference(&self, actual: &[Member]) -> Option<String> {
         let same = self.listed.values().eq(actual);
         (!same).then(|| {
             format!("the members are {}", wording::contrast(&actual, &self.listed.values()))

@@ -40,7 +40,7 @@ use crate::invariants::{results, wording};
 
 /// The reference model of the state machine.
 #[derive(Debug, Default)]
-pub struct Reference {
+pub(crate) struct Reference {
     keys: Keys,
     leases: BTreeMap<LeaseId, Span>,
     alarms: BTreeSet<(u64, i32)>,
@@ -74,12 +74,18 @@ impl Expected {
 
 impl Reference {
     /// Records a violation to report at the end of the run, unless there was an earlier one.
-    pub fn defer_violation(&mut self, violation: Violation) {
+    pub(crate) fn defer_violation(&mut self, violation: Violation) {
         self.first_violation.get_or_insert(violation);
     }
 
     /// Applies a new entry to the model, and compares the effects with the store's.
-    pub fn check(&mut self, entry: LogId, command: &Command, step: &AppliedStep, store: &Store) {
+    pub(crate) fn check(
+        &mut self,
+        entry: LogId,
+        command: &Command,
+        step: &AppliedStep,
+        store: &Store,
+    ) {
         if self.first_violation.is_some() {
             return; // The model has diverged.
         }
@@ -393,7 +399,7 @@ impl Checker for Reference {
 }
 
 /// Returns the responses that wait until compacted history is removed.
-pub fn held_responses(effects: &Effects) -> Vec<(RequestId, RequestOutcome)> {
+pub(crate) fn held_responses(effects: &Effects) -> Vec<(RequestId, RequestOutcome)> {
     let mut held = effects.held.clone();
     held.synced(Some(i64::MAX));
     held.release()
@@ -438,7 +444,7 @@ fn difference_of_leases(expected: &[Fact], actual: &[Fact]) -> Option<String> {
 }
 
 /// Whether an error concerns authentication or permissions, which another checker verifies.
-pub const fn is_auth_error(error: RequestError) -> bool {
+pub(crate) const fn is_auth_error(error: RequestError) -> bool {
     is_denial(error) || matches!(error, RequestError::UserNotFound | RequestError::OldToken)
 }
 

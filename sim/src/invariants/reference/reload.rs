@@ -16,7 +16,7 @@ const MAX_REVISIONS: i64 = 250;
 
 impl Reference {
     /// Periodically checks the store that has just applied a new entry.
-    pub fn reload_sometimes(&mut self, cluster: &Cluster, member: usize, index: u64) {
+    pub(crate) fn reload_sometimes(&mut self, cluster: &Cluster, member: usize, index: u64) {
         if !index.wrapping_add(cluster.plan.settings.seed).is_multiple_of(INTERVAL) {
             return;
         }

@@ -21,7 +21,7 @@ use crate::cluster::slow_readers::{Interruption, SlowRead};
 use crate::cluster::{Cluster, Name};
 use crate::invariants::range_options::{self, compares};
 
-pub fn check(
+pub(crate) fn check(
     keys: &Keys,
     cluster: &Cluster,
     member: usize,

@@ -14,7 +14,7 @@ use crate::invariants::range_options::{compares, expected};
 impl Keys {
     /// Reports each error with which a transaction may be rejected. All operations that would run
     /// are validated before any write (TX-11).
-    pub fn possible_errors(
+    pub(crate) fn possible_errors(
         &self,
         txn: &TxnRequest,
         may_attach: &impl Fn(i64) -> bool,
@@ -38,7 +38,7 @@ impl Keys {
     }
 
     /// Executes a transaction.
-    pub fn txn(&mut self, txn: &TxnRequest) -> TxnResponse {
+    pub(crate) fn txn(&mut self, txn: &TxnRequest) -> TxnResponse {
         let response = self.run(txn, self.revision);
         TxnResponse { header: header(self.revision), ..response }
     }
@@ -81,7 +81,7 @@ impl Keys {
 }
 
 /// Whether any branch, at any depth, contains a put.
-pub fn has_put(txn: &TxnRequest) -> bool {
+pub(crate) fn has_put(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|operation| match &operation.request {
         Some(Op::RequestPut(_)) => true,
         Some(Op::RequestTxn(nested)) => has_put(nested),

@@ -16,7 +16,7 @@ const KV_OVERHEAD: usize = 150;
 
 /// A change, with a readable description.
 #[derive(PartialEq)]
-pub struct Event(pub Written);
+pub(crate) struct Event(pub Written);
 
 impl fmt::Debug for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -29,7 +29,7 @@ impl fmt::Debug for Event {
     }
 }
 
-pub fn compare(
+pub(crate) fn compare(
     step: &AppliedStep,
     expected: &[Effects],
     limits: &Applier,

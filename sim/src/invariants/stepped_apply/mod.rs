@@ -30,7 +30,7 @@ const MAX_STEPS: u64 = 200_000;
 
 /// Runs in plans whose members draw their step size.
 #[derive(Debug, Default)]
-pub struct SteppedApply {
+pub(crate) struct SteppedApply {
     batch: Vec<Entry>,
     stores: Option<Box<Stores>>,
 }

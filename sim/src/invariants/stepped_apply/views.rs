@@ -12,7 +12,7 @@ use crate::cluster::CLUSTER;
 use crate::cluster::backups::Content;
 
 /// Compares what is cheap enough to read after every step.
-pub fn compare_position(stepped: &Store, plain: &Store) -> Result<(), String> {
+pub(crate) fn compare_position(stepped: &Store, plain: &Store) -> Result<(), String> {
     same("shows revision", [stepped.revision()], [plain.revision()])?;
     same("counts its keys as", [stepped.keys()], [plain.keys()])?;
     same("counts its bytes as", [stepped.size_in_use()], [plain.size_in_use()])?;
@@ -21,7 +21,7 @@ pub fn compare_position(stepped: &Store, plain: &Store) -> Result<(), String> {
 }
 
 /// Compares the leases, and the result of one kind of read.
-pub fn compare(stepped: &Store, plain: &Store, rng: KeyedRng) -> Result<(), String> {
+pub(crate) fn compare(stepped: &Store, plain: &Store, rng: KeyedRng) -> Result<(), String> {
     same("attaches to a lease", attached(stepped), attached(plain))?;
     match rng.named("view").below(10) {
         0 => same("has the full hash", [stepped.full_hash()], [plain.full_hash()]),

@@ -5,7 +5,7 @@ use quorate_core::member::Input;
 use crate::base::time::{Micros, TICK};
 
 #[derive(Clone, Default)]
-pub struct Fsyncs {
+pub(crate) struct Fsyncs {
     clock: Micros,
     finished: Vec<Batch>,
     /// When the current batch began.
@@ -25,13 +25,13 @@ struct Batch {
 
 impl Fsyncs {
     /// A new process has no evidence of a slow disk.
-    pub fn restart(&mut self, at: Micros) {
+    pub(crate) fn restart(&mut self, at: Micros) {
         self.finished.push(Batch { start: self.clock, end: self.clock, at });
         self.started = None;
         self.receipts.clear();
     }
 
-    pub fn begin_turn(&mut self, inputs: &[Input], heartbeat_interval: Micros) {
+    pub(crate) fn begin_turn(&mut self, inputs: &[Input], heartbeat_interval: Micros) {
         for input in inputs {
             if let Input::Tick(ticks) = input {
                 self.clock += heartbeat_interval.max(TICK).min(ticks.0 * TICK);
@@ -41,7 +41,7 @@ impl Fsyncs {
         }
     }
 
-    pub fn end_turn(&mut self, at: Micros) {
+    pub(crate) fn end_turn(&mut self, at: Micros) {
         for number in self.receipts.drain(..) {
             let end = self.clock;
             self.finished.push(Batch { start: self.started.unwrap_or(end), end, at });
@@ -49,26 +49,26 @@ impl Fsyncs {
         }
     }
 
-    pub fn on_write(&mut self, number: u64) {
+    pub(crate) fn on_write(&mut self, number: u64) {
         self.last_write = number;
         self.started.get_or_insert(self.clock);
     }
 
     /// The time that the last batch took, or the current one if that is longer already.
-    pub fn latency(&self) -> Micros {
+    pub(crate) fn latency(&self) -> Micros {
         let last = self.finished.last().map_or(0, |batch| batch.end - batch.start);
         last.max(self.started.map_or(0, |start| self.clock - start))
     }
 
     /// The lowest latency that a report of this instant could truly have shown.
-    pub fn latency_at(&self, time: Micros) -> Micros {
+    pub(crate) fn latency_at(&self, time: Micros) -> Micros {
         let first = self.finished.partition_point(|batch| batch.at < time).saturating_sub(1);
         let latest = self.finished[first..].iter().take_while(|batch| batch.at <= time);
         latest.map(|batch| batch.end - batch.start).min().unwrap_or(0)
     }
 
     /// The time that the latest unbroken series of batches above `limit` spans.
-    pub fn slow_for(&self, limit: Micros) -> Micros {
+    pub(crate) fn slow_for(&self, limit: Micros) -> Micros {
         let is_slow = |(start, end): &(Micros, Micros)| end - start > limit;
         let current = self.started.map(|start| (start, self.clock)).filter(is_slow);
         let earlier = self.finished.iter().rev().map(|it| (it.start, it.end)).take_while(is_slow);

@@ -28,7 +28,7 @@ const COOLDOWN: Micros = 60 * SECOND;
 /// How much longer than its WAL a leader's store may stall.
 const APPLY_GRACE: Micros = 3 * SECOND;
 
-pub struct Transfers(Vec<Member>);
+pub(crate) struct Transfers(Vec<Member>);
 
 #[derive(Clone, Default)]
 struct Member {
@@ -63,7 +63,7 @@ impl Member {
 }
 
 impl Transfers {
-    pub fn new(machines: usize) -> Self {
+    pub(crate) fn new(machines: usize) -> Self {
         Self(vec![Member::default(); machines])
     }
 

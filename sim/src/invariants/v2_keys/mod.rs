@@ -31,7 +31,7 @@ const ETCD_ERRORS: [(u16, &str); 7] = [
 
 /// The expected v2 keys.
 #[derive(Debug, Default)]
-pub struct V2Keys {
+pub(crate) struct V2Keys {
     model: Model,
 }
 

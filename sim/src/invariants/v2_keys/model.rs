@@ -13,7 +13,7 @@ type Keys = BTreeMap<String, V2Node>;
 
 /// The event of each change, and the keys after it, by its index.
 #[derive(Debug, Default)]
-pub struct Model {
+pub(crate) struct Model {
     events: BTreeMap<u64, (V2Event, Keys)>,
     /// The last index before and after each entry that changed something, by the latter.
     entries: BTreeMap<u64, u64>,
@@ -30,14 +30,14 @@ enum Found<'a> {
 
 impl Model {
     /// The index of the last change.
-    pub fn index(&self) -> u64 {
+    pub(crate) fn index(&self) -> u64 {
         self.events.last_key_value().map_or(0, |(index, _)| *index)
     }
 
     /// Returns two indexes, as of event `last`: events before the first may have been dropped, and
     /// events before the second must have been. The history is trimmed by the next change, even one
     /// without effect.
-    pub fn cleared(&self, last: u64, limits: V2Limits) -> (u64, u64) {
+    pub(crate) fn cleared(&self, last: u64, limits: V2Limits) -> (u64, u64) {
         let before = self.entries.get(&last).map_or(0, |before| *before);
         (self.first_kept(last, limits), self.first_kept(before, limits))
     }
@@ -58,7 +58,7 @@ impl Model {
 
     /// Returns the first event in `since..=until` that matches a wait on `path`. This includes the
     /// removal of an ancestor directory.
-    pub fn first_match(
+    pub(crate) fn first_match(
         &self,
         path: &str,
         recursive: bool,
@@ -88,7 +88,7 @@ impl Model {
     }
 
     /// Applies a change. Returns its event, or `None` for an expiry.
-    pub fn apply(&mut self, change: &V2Change) -> Result<Option<V2Event>, V2Reason> {
+    pub(crate) fn apply(&mut self, change: &V2Change) -> Result<Option<V2Event>, V2Reason> {
         let last = self.index();
         let outcome = self.change(change, last);
         self.entries.entry(self.index()).or_insert(last);
@@ -128,7 +128,12 @@ impl Model {
 
     /// Returns the nodes that a read sees at an index: a key, or a directory and its contents
     /// except hidden ones.
-    pub fn read(&self, path: &str, recursive: bool, index: u64) -> Result<Vec<V2Node>, V2Reason> {
+    pub(crate) fn read(
+        &self,
+        path: &str,
+        recursive: bool,
+        index: u64,
+    ) -> Result<Vec<V2Node>, V2Reason> {
         let keys = self.at(index);
         let mut shown = match find(&keys, path) {
             Found::Root => vec![root()],

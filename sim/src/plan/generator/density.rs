@@ -20,7 +20,7 @@ const DENSE_ONE_IN: u64 = 8;
 
 /// How many rare features a plan has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Density {
+pub(crate) enum Density {
     /// One or two.
     Usual,
     /// About a third of them.
@@ -31,7 +31,7 @@ pub enum Density {
 
 impl Density {
     /// Returns the density that a seed selects.
-    pub fn of_seed(seed: u64) -> Self {
+    pub(crate) fn of_seed(seed: u64) -> Self {
         if KeyedRng::new(seed, "density").below(DENSE_ONE_IN) == 0 {
             Self::Dense
         } else {
@@ -40,7 +40,7 @@ impl Density {
     }
 
     /// Scales a feature's share of usual plans, in parts per million, to this density.
-    pub fn scale(self, share: u32) -> u32 {
+    pub(crate) fn scale(self, share: u32) -> u32 {
         match self {
             Self::Usual => share,
             Self::Dense => raised(share, 6, 500_000),
@@ -49,7 +49,7 @@ impl Density {
     }
 
     /// Scales the share of a feature that interrupts the cluster briefly at most.
-    pub fn scale_harmless(self, share: u32) -> u32 {
+    pub(crate) fn scale_harmless(self, share: u32) -> u32 {
         match self {
             Self::Usual | Self::Dense => self.scale(share),
             Self::Busy => raised(share, 8, 700_000),
@@ -57,7 +57,7 @@ impl Density {
     }
 
     /// One value for busy plans, and another for the rest.
-    pub fn if_busy<T>(self, busy: T, otherwise: T) -> T {
+    pub(crate) fn if_busy<T>(self, busy: T, otherwise: T) -> T {
         match self {
             Self::Usual | Self::Dense => otherwise,
             Self::Busy => busy,

@@ -70,7 +70,6 @@ fn is_off(mechanism: &Setting, settings: &Settings) -> bool {
 impl Plan {
     /// Turns on every mechanism of the server, and keeps the plan's sizes and timings. A plan that
     /// duplicates or reorders messages keeps its network, because streams do neither.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_server_mechanisms(mut self) -> Self {
         let is_unordered = self.has_unordered_network();

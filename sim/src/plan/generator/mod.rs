@@ -96,7 +96,6 @@ mod watch;
 
 use quorate_core::random::Random;
 
-#[doc(hidden)]
 pub use self::catch_up::min_window;
 use crate::base::bug::Bug;
 use crate::base::keyed_rng::KeyedRng;
@@ -163,7 +162,6 @@ struct PlanBuilder {
 
 /// Which plans seeds generate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Generator {
     /// Everything that the simulator models.
     Current,

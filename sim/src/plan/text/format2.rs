@@ -43,7 +43,7 @@ const OPERATIONS: &str = "\
     delete-role allow forbid give take";
 
 /// Translates the text of a fault from format 3 to format 2.
-pub fn old_keywords(text: &str) -> String {
+pub(crate) fn old_keywords(text: &str) -> String {
     translate(text, |word| RENAMED.iter().find(|(_, new)| *new == word).map(|(old, _)| *old))
 }
 
@@ -73,7 +73,7 @@ pub(super) fn check_notation(line: &str) -> Result<(), String> {
 }
 
 /// Returns the settings of a plan in format 2, or the first line that it cannot express.
-pub fn encode(plan: &Plan) -> Result<Numbers, String> {
+pub(crate) fn encode(plan: &Plan) -> Result<Numbers, String> {
     let is_in = |list: &str, word: &str| list.split(' ').any(|known| known == word);
     if let Some(links) = plan.latencies.first() {
         return Err(links.to_string());
@@ -103,7 +103,7 @@ pub fn encode(plan: &Plan) -> Result<Numbers, String> {
 }
 
 /// Prints a plan that format 2 can express.
-pub struct Text<'a> {
+pub(crate) struct Text<'a> {
     pub numbers: &'a Numbers,
     pub faults: &'a [Fault],
     pub ops: &'a [Op],
@@ -120,7 +120,7 @@ impl fmt::Display for Text<'_> {
     }
 }
 
-pub fn write_expect(expect: &Expect, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+pub(crate) fn write_expect(expect: &Expect, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "{}", Expect { broken: None, ..expect.clone() })?;
     expect.broken.map_or(Ok(()), |Broken { bug, invariant }| {
         writeln!(f, "expect bug {bug} to break {}", invariant.format2_name())

@@ -27,7 +27,6 @@ use super::{Plan, Settings};
 
 /// A text format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Format {
     /// Formats 1 and 2.
     V2,

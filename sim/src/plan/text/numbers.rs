@@ -7,7 +7,7 @@ use crate::base::time::{Span, TICK};
 use crate::plan::{AvailabilityCheck, Setting, Settings};
 
 /// The flag in `oddities` that enables tiny value caches. The lower bits are a level.
-pub const VALUE_CACHES: u64 = 4;
+pub(crate) const VALUE_CACHES: u64 = 4;
 
 macro_rules! numbers {
     (@print Number $value:expr) => { $value };
@@ -28,7 +28,7 @@ macro_rules! numbers {
     ($($field:ident $keyword:literal $unit:ident $(=> $coding:ident($new:ident))?,)+) => {
         /// The settings of a plan in format 2. `quorate-sim plan --format 3` converts them.
         #[derive(Clone, PartialEq, Eq, Debug, Default)]
-        pub struct Numbers {
+        pub(crate) struct Numbers {
             $(#[doc = concat!("The line `", $keyword, "`.")] pub $field: u64,)+
         }
 

@@ -4,11 +4,11 @@ use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Span};
 use crate::plan::Settings;
 
-pub const MAX_OPERATIONS: u64 = 10_000;
+pub(crate) const MAX_OPERATIONS: u64 = 10_000;
 const KEYS: u64 = 5;
 
 /// Returns the lines of `count` operations, spread over all clients and the plan's duration.
-pub fn lines(count: u64, settings: &Settings) -> Vec<String> {
+pub(crate) fn lines(count: u64, settings: &Settings) -> Vec<String> {
     let (clients, rng) = (settings.clients, KeyedRng::new(settings.seed, "workload"));
     // A client's pauses add up to at most the duration, and to three quarters of it on average.
     let max_pause = settings.duration / (count.div_ceil(clients) + 1);

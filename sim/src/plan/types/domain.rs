@@ -6,20 +6,20 @@ use super::Limit;
 use crate::base::time::{Micros, SECOND, Span, TICK};
 
 /// The longest duration in a plan. Sums and products of such durations cannot overflow.
-pub const MAX_TIME: Micros = 24 * 3600 * SECOND;
+pub(crate) const MAX_TIME: Micros = 24 * 3600 * SECOND;
 /// The largest count or size. It fits a `usize` on every platform, so runs are the same on all.
-pub const MAX_COUNT: u64 = 1 << 31;
+pub(crate) const MAX_COUNT: u64 = 1 << 31;
 
-pub const ANY: Number = Number(0..=u64::MAX);
-pub const COUNT: Number = Number(0..=MAX_COUNT);
-pub const POSITIVE: Number = Number(1..=MAX_COUNT);
-pub const TIME: Time = Time { min: 0, max: MAX_TIME, step: 1 };
-pub const POSITIVE_TIME: Time = Time { min: 1, ..TIME };
+pub(crate) const ANY: Number = Number(0..=u64::MAX);
+pub(crate) const COUNT: Number = Number(0..=MAX_COUNT);
+pub(crate) const POSITIVE: Number = Number(1..=MAX_COUNT);
+pub(crate) const TIME: Time = Time { min: 0, max: MAX_TIME, step: 1 };
+pub(crate) const POSITIVE_TIME: Time = Time { min: 1, ..TIME };
 /// The core counts time in whole ticks.
-pub const TICKS: Time = TIME.in_steps_of(TICK);
-pub const TICKS_OR_NEVER: Time = Time { min: 0, ..TICKS };
+pub(crate) const TICKS: Time = TIME.in_steps_of(TICK);
+pub(crate) const TICKS_OR_NEVER: Time = Time { min: 0, ..TICKS };
 
-pub trait Domain {
+pub(crate) trait Domain {
     type Value;
 
     /// Returns the value that `word` names, if it is valid.
@@ -35,7 +35,7 @@ pub trait Domain {
     }
 }
 
-pub struct Number(pub RangeInclusive<u64>);
+pub(crate) struct Number(pub RangeInclusive<u64>);
 
 impl Domain for Number {
     type Value = u64;
@@ -58,7 +58,7 @@ impl Domain for Number {
 }
 
 /// The size of a file. The simulated disk holds its files in memory.
-pub struct Sectors;
+pub(crate) struct Sectors;
 
 impl Domain for Sectors {
     type Value = u64;
@@ -76,7 +76,7 @@ impl Domain for Sectors {
     }
 }
 
-pub struct Time {
+pub(crate) struct Time {
     min: Micros,
     max: Micros,
     step: Micros,
@@ -84,12 +84,12 @@ pub struct Time {
 
 impl Time {
     /// Allows only positive multiples of `step`.
-    pub const fn in_steps_of(self, step: Micros) -> Self {
+    pub(crate) const fn in_steps_of(self, step: Micros) -> Self {
         Self { min: step, step, ..self }
     }
 
     /// Limits a time that must fit the deadlines for recovery after the faults.
-    pub const fn up_to(self, seconds: u64) -> Self {
+    pub(crate) const fn up_to(self, seconds: u64) -> Self {
         Self { max: seconds * SECOND, ..self }
     }
 }
@@ -117,7 +117,7 @@ impl Domain for Time {
     }
 }
 
-pub struct Switch;
+pub(crate) struct Switch;
 
 impl Domain for Switch {
     type Value = bool;
@@ -136,7 +136,7 @@ impl Domain for Switch {
 }
 
 /// A number, or `random`.
-pub struct Drawn(pub Number);
+pub(crate) struct Drawn(pub Number);
 
 impl Domain for Drawn {
     type Value = Limit;
@@ -158,7 +158,7 @@ impl Domain for Drawn {
 }
 
 /// The variants of an enum, and their keywords.
-pub struct OneOf<T: 'static>(pub &'static [T], pub fn(T) -> &'static str);
+pub(crate) struct OneOf<T: 'static>(pub &'static [T], pub fn(T) -> &'static str);
 
 impl<T: Copy> Domain for OneOf<T> {
     type Value = T;

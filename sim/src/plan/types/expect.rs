@@ -15,7 +15,6 @@ use crate::base::violation::Invariant;
 
 /// What a replay must reach. A plan that was drawn from a seed expects nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Expect {
     /// The minimum values of counters, in a run without a planted bug.
     pub at_least: Vec<(Counter, u64)>,
@@ -25,7 +24,6 @@ pub struct Expect {
 
 /// A planted bug and the invariant that it violates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Broken {
     /// The bug.
     pub bug: Bug,

@@ -30,7 +30,6 @@ impl Ignored {
         Self { commit_rule: false, leader_completeness: false, replaces_line: false };
 
     /// Applies the value of `--ignore`, if there is one.
-    #[doc(hidden)]
     pub fn replace(&mut self, flag: Option<Self>) {
         if let Some(flag) = flag {
             *self = Self { replaces_line: !self.is_empty(), ..flag };
@@ -42,14 +41,13 @@ impl Ignored {
             || (self.leader_completeness && invariant == Invariant::LeaderCompleteness)
     }
 
-    #[doc(hidden)]
+    /// Whether every check applies.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self == Self::NONE
     }
 
     /// Returns the `IGNORE=` argument for make with a leading space, or an empty string.
-    #[doc(hidden)]
     #[must_use]
     pub fn variable(self) -> String {
         if self.is_empty() && !self.replaces_line {

@@ -4,7 +4,6 @@ use crate::base::time::Micros;
 
 /// Links whose minimum one-way latency differs from the `latency` setting.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct LinkLatency {
     /// Their minimum latency.
     pub latency: Micros,
@@ -14,7 +13,6 @@ pub struct LinkLatency {
 
 /// The members at one end of a link, chosen when a fault begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Role {
     /// This member, counted from 1.
     Member(u8),

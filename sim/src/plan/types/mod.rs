@@ -53,7 +53,6 @@ pub(crate) use words;
 
 words! {
     /// The concurrent parts of a member: threads in the server.
-    #[non_exhaustive]
     Actor {
         /// Runs consensus.
         Consensus = "consensus",
@@ -78,7 +77,6 @@ words! {
 
 words! {
     /// Steps of a member that can trigger a fault. The fault begins right after the step.
-    #[non_exhaustive]
     Moment {
         /// An append was acknowledged to the leader.
         Accepts = "accepts",
@@ -135,7 +133,6 @@ words! {
 
 words! {
     /// The files that a corruption fault affects.
-    #[non_exhaustive]
     Files {
         /// A bit flips in any WAL file.
         Wal = "wal",
@@ -150,7 +147,6 @@ words! {
 
 words! {
     /// An operator's action on a member.
-    #[non_exhaustive]
     MemberOp {
         /// Adds it. A previously removed machine is wiped first.
         Add = "add",
@@ -191,7 +187,6 @@ words! {
 
 /// Everything that decides a run, except for the engine.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Plan {
     /// The seed, sizes, timings and features.
     pub settings: Settings,
@@ -226,7 +221,6 @@ impl Plan {
 
 /// A fault to inject.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Fault {
     /// Its number, which it keeps when the plan changes.
     pub id: u32,
@@ -240,7 +234,6 @@ pub struct Fault {
 
 /// When a fault begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Trigger {
     /// At a time.
     At(Micros),
@@ -283,7 +276,6 @@ pub enum Target {
 
 /// The kinds of faults.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum FaultKind {
     /// The process is killed.
     Crash(Target),
@@ -356,19 +348,14 @@ pub enum FaultKind {
     /// Like `Cut`, with links that name roles.
     CutRoles(Vec<(Role, Role)>, InFlight),
     /// The inner fault, with `it` bound to the n-th follower of [`Role::Follower`].
-    #[doc(hidden)]
-    #[non_exhaustive]
     OnFollower(u8, Box<Self>),
     /// The member's election timer expires now.
-    #[doc(hidden)]
     Timeout(Target),
     /// One message in flight is lost.
-    #[doc(hidden)]
     Drop(DroppedMessage),
 }
 
 /// Selects a message in flight.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DroppedMessage {
     /// The sender and the receiver.

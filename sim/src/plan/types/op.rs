@@ -16,7 +16,6 @@ use crate::base::time::Micros;
 
 /// A client's operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Op {
     /// Its number, which it keeps when the plan changes. Puts write it as their value.
     pub number: u32,
@@ -30,7 +29,6 @@ pub struct Op {
 
 /// A client's request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Request {
     /// Write a key-value.
     Put(Put),

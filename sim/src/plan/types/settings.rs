@@ -30,11 +30,11 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
-    pub fn keyword(&self) -> String {
+    pub(crate) fn keyword(&self) -> String {
         self.field.replace('_', "-")
     }
 
-    pub fn line(&self, settings: &Settings) -> String {
+    pub(crate) fn line(&self, settings: &Settings) -> String {
         format!("{} {}", self.keyword(), (self.print)(settings))
     }
 }
@@ -45,7 +45,6 @@ macro_rules! settings {
     })+) => {
         /// Everything in a plan that is neither a fault nor an operation.
         #[derive(Clone, PartialEq, Eq, Debug)]
-        #[non_exhaustive]
         pub struct Settings {
             $($($(#[doc = $doc])+ pub $field: $type,)+)+
         }
@@ -378,7 +377,6 @@ settings! {
 
 /// A limit that may differ between processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Limit {
     /// All processes use this value.
     Fixed(u64),
@@ -388,7 +386,6 @@ pub enum Limit {
 
 words! {
     /// The last event of the availability check (`invariants/liveness/disturbance.rs`).
-    #[non_exhaustive]
     AvailabilityCheck {
         /// The check does not run.
         Off = "off",

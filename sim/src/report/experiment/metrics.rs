@@ -5,40 +5,42 @@ use crate::search::experiment::{Run, Variant};
 
 /// A quantity, of which a run yields any number of samples.
 #[derive(Clone, Copy)]
-pub struct Metric {
+pub(crate) struct Metric {
     /// Its name in CSV files and legends.
     pub name: &'static str,
     samples: fn(&Run) -> Vec<f64>,
 }
 
-pub const LEADERLESS: Metric =
+pub(crate) const LEADERLESS: Metric =
     Metric { name: "leaderless_ms", samples: |run| vec![millis(run.leaderless)] };
 /// 1 if a run ended without a leader, so that its time without one is only a lower bound.
-pub const NO_LEADER: Metric =
+pub(crate) const NO_LEADER: Metric =
     Metric { name: "no_leader", samples: |run| vec![f64::from(run.leader.is_none())] };
 /// The time without a leader, of the runs that ended with one.
-pub const RECOVERED: Metric = Metric {
+pub(crate) const RECOVERED: Metric = Metric {
     samples: |run| Vec::from_iter(run.leader.map(|_| millis(run.leaderless))),
     ..LEADERLESS
 };
-pub const TERMS: Metric = Metric { name: "terms", samples: |run| vec![run.terms as f64] };
-pub const MESSAGES: Metric = Metric { name: "messages", samples: |run| vec![run.messages as f64] };
-pub const SUCCEEDED: Metric = Metric { name: "succeeded", samples: |run| requests(run, true) };
-pub const FAILED: Metric = Metric { name: "failed", samples: |run| requests(run, false) };
-pub const READS: Metric = Metric { name: "read_ms", samples: |run| latencies(run, false) };
-pub const WRITES: Metric = Metric { name: "write_ms", samples: |run| latencies(run, true) };
+pub(crate) const TERMS: Metric = Metric { name: "terms", samples: |run| vec![run.terms as f64] };
+pub(crate) const MESSAGES: Metric =
+    Metric { name: "messages", samples: |run| vec![run.messages as f64] };
+pub(crate) const SUCCEEDED: Metric =
+    Metric { name: "succeeded", samples: |run| requests(run, true) };
+pub(crate) const FAILED: Metric = Metric { name: "failed", samples: |run| requests(run, false) };
+pub(crate) const READS: Metric = Metric { name: "read_ms", samples: |run| latencies(run, false) };
+pub(crate) const WRITES: Metric = Metric { name: "write_ms", samples: |run| latencies(run, true) };
 /// Those with one sample per run.
-pub const PER_RUN: [Metric; 6] = [LEADERLESS, NO_LEADER, TERMS, MESSAGES, SUCCEEDED, FAILED];
+pub(crate) const PER_RUN: [Metric; 6] = [LEADERLESS, NO_LEADER, TERMS, MESSAGES, SUCCEEDED, FAILED];
 
 /// At least one sample, in ascending order.
-pub struct Samples(Vec<f64>);
+pub(crate) struct Samples(Vec<f64>);
 
 impl Metric {
-    pub fn of_run(self, run: &Run) -> Vec<f64> {
+    pub(crate) fn of_run(self, run: &Run) -> Vec<f64> {
         (self.samples)(run)
     }
 
-    pub fn of(self, variant: &Variant) -> Option<Samples> {
+    pub(crate) fn of(self, variant: &Variant) -> Option<Samples> {
         let mut samples: Vec<f64> = passed(variant).flat_map(self.samples).collect();
         samples.sort_by(f64::total_cmp);
         (!samples.is_empty()).then_some(Samples(samples))
@@ -46,26 +48,26 @@ impl Metric {
 }
 
 impl Samples {
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.len()
     }
 
-    pub fn mean(&self) -> f64 {
+    pub(crate) fn mean(&self) -> f64 {
         self.0.iter().sum::<f64>() / self.0.len() as f64
     }
 
     /// Returns the smallest sample that is at least as large as `percent` of them.
-    pub fn percentile(&self, percent: usize) -> f64 {
+    pub(crate) fn percentile(&self, percent: usize) -> f64 {
         self.0[(self.0.len() * percent).div_ceil(100).saturating_sub(1)]
     }
 }
 
 /// Returns the runs whose measurements are complete.
-pub fn passed(variant: &Variant) -> impl Iterator<Item = &Run> {
+pub(crate) fn passed(variant: &Variant) -> impl Iterator<Item = &Run> {
     variant.runs.iter().filter(|run| run.violation.is_none())
 }
 
-pub fn millis(time: Micros) -> f64 {
+pub(crate) fn millis(time: Micros) -> f64 {
     time as f64 / MILLI as f64
 }
 

@@ -34,7 +34,7 @@ const COLORS: [RGBColor; 6] = [
     RGBColor(230, 159, 0),
 ];
 
-pub fn write(results: &Results, directory: &Path) -> Drawn {
+pub(crate) fn write(results: &Results, directory: &Path) -> Drawn {
     let plots: [(&str, &str, &[Metric]); 4] = [
         ("leaderless.svg", "Time without a leader (ms)", &[LEADERLESS]),
         ("latency.svg", "Latency of successful requests (ms)", &[READS, WRITES]),

@@ -49,7 +49,7 @@ pub fn table(results: &Results) -> String {
            runs that ended without a leader."
 }
 
-pub fn write(results: &Results, directory: &Path) -> io::Result<()> {
+pub(crate) fn write(results: &Results, directory: &Path) -> io::Result<()> {
     let write = |name: &str, headings: &str, rows: fn(&Variant) -> Vec<Row>| {
         let mut file = BufWriter::new(File::create(directory.join(name))?);
         let headings: Row = headings.split(',').map(str::to_owned).collect();

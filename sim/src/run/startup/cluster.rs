@@ -47,7 +47,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(plan: &StartupPlan, reader: Option<Reader>) -> Self {
+    pub(crate) fn new(plan: &StartupPlan, reader: Option<Reader>) -> Self {
         Self {
             machines: (0..2 * MACHINES).map(|index| Machine::new(index, plan.seed)).collect(),
             acknowledged: Vec::new(),
@@ -62,11 +62,11 @@ impl Cluster {
         }
     }
 
-    pub fn log(&mut self, line: fmt::Arguments<'_>) {
+    pub(crate) fn log(&mut self, line: fmt::Arguments<'_>) {
         self.trace.event(self.now, line);
     }
 
-    pub fn pass(&mut self, ticks: u64) -> Check {
+    pub(crate) fn pass(&mut self, ticks: u64) -> Check {
         for _ in 0..ticks {
             self.now += TICK;
             self.silent.retain(|_, since| self.now < *since + MAX_SILENCE);
@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     /// Whether the process at `from` has dialed the one at `to`, and the connection still works.
-    pub fn has_dialed(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn has_dialed(&self, from: usize, to: usize) -> bool {
         let both = self.machines[from].member().zip(self.reachable(from, to));
         both.is_some_and(|(from, to)| {
             let mut open = from.connections.iter();
@@ -92,26 +92,26 @@ impl Cluster {
     }
 
     /// Cuts the power of a member and restarts it. Its peers see no connection close.
-    pub fn power_cut(&mut self, at: usize) {
+    pub(crate) fn power_cut(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         self.silent.extend(machine.member().map(|member| (member.boot, self.now)));
         machine.lose_power();
         machine.start(Role::Member);
     }
 
-    pub fn reachable(&self, from: usize, to: usize) -> Option<&Member> {
+    pub(crate) fn reachable(&self, from: usize, to: usize) -> Option<&Member> {
         let is_open =
             from != to && !self.machines[from].partitioned && !self.machines[to].partitioned;
         self.machines[to].member().filter(|_| is_open)
     }
 
     /// The machine that the process on `at` dials to reach `peer`, unless that dial hangs.
-    pub fn address_of(&self, at: usize, peer: NodeId) -> Option<usize> {
+    pub(crate) fn address_of(&self, at: usize, peer: NodeId) -> Option<usize> {
         let to = self.machines[at].member()?.peers.get(&peer)?.machine;
         (self.stalled != Some([at, to]) && self.stalled != Some([to, at])).then_some(to)
     }
 
-    pub fn pair(&mut self, from: usize, to: usize) -> Option<(&mut Member, &mut Member)> {
+    pub(crate) fn pair(&mut self, from: usize, to: usize) -> Option<(&mut Member, &mut Member)> {
         self.reachable(from, to)?;
         let [from, to] = self.machines.get_disjoint_mut([from, to]).ok()?;
         from.member_mut().zip(to.member_mut())
@@ -173,7 +173,7 @@ impl Cluster {
     }
 
     /// Writes the identity file, and stops a process that was rejected.
-    pub fn persist(&mut self, at: usize) {
+    pub(crate) fn persist(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let Process::Running(member) = &mut machine.process else { return };
         member.admission.take_writes().iter().for_each(|op| machine.data.identity.execute(op));

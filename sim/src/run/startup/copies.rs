@@ -29,7 +29,7 @@ pub(super) struct RunningCopies {
 
 impl RunningCopies {
     /// Starts the copies, disturbs the cluster, and stops them again.
-    pub fn run(&self, cluster: &mut Cluster, random: &mut Random) -> Check {
+    pub(crate) fn run(&self, cluster: &mut Cluster, random: &mut Random) -> Check {
         for (at, data) in &self.directories {
             start_copy(cluster, *at, data.clone(), self.force);
         }

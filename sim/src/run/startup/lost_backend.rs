@@ -28,7 +28,7 @@ pub(super) struct LostBackend {
 
 impl LostBackend {
     /// Restarts the member with all `machines` in `--initial-cluster`, as the manual advises.
-    pub fn inject(cluster: &mut Cluster, at: usize, machines: Vec<usize>) -> Self {
+    pub(crate) fn inject(cluster: &mut Cluster, at: usize, machines: Vec<usize>) -> Self {
         let machine = &mut cluster.machines[at];
         let base = match wal::recover(&machine.data.log, LAYOUT).expect("the WAL is intact") {
             Found::Log(wal) => wal.base.index,
@@ -42,7 +42,7 @@ impl LostBackend {
     }
 
     /// Whether the entries that the WAL has discarded are in the keyspace of a running member.
-    pub fn has_source(&self, cluster: &Cluster) -> bool {
+    pub(crate) fn has_source(&self, cluster: &Cluster) -> bool {
         let running = cluster.machines.iter().filter_map(|machine| machine.member());
         // A server exits when it applies its own removal.
         let mut members = running.filter(|it| !it.store.has_removed(it.identity.member));
@@ -50,7 +50,7 @@ impl LostBackend {
     }
 
     /// Without any peer, the member does not start, and leaves its WAL for `--salvage`.
-    pub fn check_unchanged(&self, cluster: &Cluster) -> Check {
+    pub(crate) fn check_unchanged(&self, cluster: &Cluster) -> Check {
         let (Some(wal), machine) = (&self.sole_wal, &cluster.machines[self.at]) else {
             return Ok(());
         };
@@ -68,7 +68,7 @@ impl LostBackend {
         Violation::of(Invariant::Durability, what)
     }
 
-    pub fn reset_flags(self, cluster: &mut Cluster) {
+    pub(crate) fn reset_flags(self, cluster: &mut Cluster) {
         cluster.machines[self.at].flags.initial = self.initial;
     }
 }

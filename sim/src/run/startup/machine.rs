@@ -91,24 +91,24 @@ impl fmt::Display for Process {
 
 impl Flags {
     /// The flags that bootstrap a cluster on the first `count` machines.
-    pub fn bootstrap(count: usize) -> Self {
+    pub(crate) fn bootstrap(count: usize) -> Self {
         Self { initial: (0..count).collect(), ..Self::default() }
     }
 
     /// As in the server, equal flags give equal IDs.
-    pub fn identity(&self, machine: usize) -> Identity {
+    pub(crate) fn identity(&self, machine: usize) -> Identity {
         let cluster = ClusterId(self.initial.iter().map(|machine| 1 << machine).sum());
         Identity { cluster, member: id(machine) }
     }
 
-    pub fn members(&self) -> Vec<MemberInfo> {
+    pub(crate) fn members(&self) -> Vec<MemberInfo> {
         let named = |at: &usize| MemberInfo { name: id(*at).to_string(), ..listed(*at, id(*at)) };
         self.initial.iter().map(named).collect()
     }
 }
 
 impl Machine {
-    pub fn new(index: usize, seed: u64) -> Self {
+    pub(crate) fn new(index: usize, seed: u64) -> Self {
         Self {
             index,
             flags: Flags::default(),
@@ -124,16 +124,16 @@ impl Machine {
         }
     }
 
-    pub fn member(&self) -> Option<&Member> {
+    pub(crate) fn member(&self) -> Option<&Member> {
         if let Process::Running(member) = &self.process { Some(member) } else { None }
     }
 
-    pub fn member_mut(&mut self) -> Option<&mut Member> {
+    pub(crate) fn member_mut(&mut self) -> Option<&mut Member> {
         if let Process::Running(member) = &mut self.process { Some(member) } else { None }
     }
 
     /// Starts a new process, after killing the current one.
-    pub fn start(&mut self, role: Role) {
+    pub(crate) fn start(&mut self, role: Role) {
         self.kill();
         (self.role, self.rng) = (role, self.rng.named("start"));
         let mut options = Options::new(LAYOUT, Release::FIRST);
@@ -145,12 +145,12 @@ impl Machine {
         self.process = Process::Starting(Box::new(planner));
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.process = Process::Down;
         self.data.store.crash(self.rng, false);
     }
 
-    pub fn lose_power(&mut self) {
+    pub(crate) fn lose_power(&mut self) {
         self.process = Process::Down;
         for area in [Area::Member, Area::Wal, Area::Snapshots] {
             self.data.disk_mut(area).lose_power(self.rng.of(area as u64));
@@ -159,7 +159,7 @@ impl Machine {
     }
 
     /// Runs the planner as far as it gets. `reports` come from the peers in `--initial-cluster`.
-    pub fn continue_startup(
+    pub(crate) fn continue_startup(
         &mut self,
         reports: &[RunningCluster],
         log: &mut impl FnMut(fmt::Arguments<'_>),

@@ -65,7 +65,7 @@ pub(super) struct Remote {
 }
 
 impl Member {
-    pub fn new(mut started: Started, boot: u64, trailing_entries: u64) -> Self {
+    pub(crate) fn new(mut started: Started, boot: u64, trailing_entries: u64) -> Self {
         let identity = started.wal.identity;
         let admission = Admission::new(&started, TimeoutScale::default());
         let processes = PeerProcesses::new(&started, TimeoutScale::default());
@@ -102,16 +102,16 @@ impl Member {
         member
     }
 
-    pub fn has_leader(&self) -> bool {
+    pub(crate) fn has_leader(&self) -> bool {
         self.consensus.view().leader.is_some()
     }
 
-    pub fn polls_voters(&self) -> bool {
+    pub(crate) fn polls_voters(&self) -> bool {
         let is_joining = self.admission.state() == AdmissionState::Joining;
         self.was_added && is_joining && (self.age + 1).is_multiple_of(100)
     }
 
-    pub fn propose(&mut self, action: Action) -> RequestId {
+    pub(crate) fn propose(&mut self, action: Action) -> RequestId {
         self.requests += 1;
         let id = RequestId { member: self.identity.member, boot: self.boot, n: self.requests };
         let request = request::command(id.into(), action, Seconds(1), RequestLimits::USUAL);
@@ -120,7 +120,7 @@ impl Member {
     }
 
     /// Lets one tick pass.
-    pub fn tick(&mut self, data: &mut DataDirectory) {
+    pub(crate) fn tick(&mut self, data: &mut DataDirectory) {
         self.age += 1;
         if self.admission.state() == AdmissionState::Admitted {
             self.inbox.push(Input::Tick(Ticks(1)));

@@ -56,7 +56,7 @@ struct DirectoryCopy {
 }
 
 impl Operator {
-    pub fn run(plan: &StartupPlan, reader: Option<Reader>) -> Check {
+    pub(crate) fn run(plan: &StartupPlan, reader: Option<Reader>) -> Check {
         let mut operator = Self {
             cluster: Cluster::new(plan, reader),
             random: Random::new(plan.seed),

@@ -34,14 +34,14 @@ pub(super) struct Pending {
 
 impl Pending {
     /// Lets `ticks` pass.
-    pub fn advance(&self, cluster: &mut Cluster, members: &Members, ticks: u64) -> Check {
+    pub(crate) fn advance(&self, cluster: &mut Cluster, members: &Members, ticks: u64) -> Check {
         (0..=ticks / POLL).try_for_each(|poll| {
             self.propose(cluster, members, poll);
             cluster.pass(POLL.min(ticks - poll * POLL))
         })
     }
 
-    pub fn settle(&self, cluster: &mut Cluster, members: &Members) -> Check {
+    pub(crate) fn settle(&self, cluster: &mut Cluster, members: &Members) -> Check {
         let before = cluster.acknowledged.len();
         let mut obstacle = String::new();
         for poll in 0..MAX_POLLS {

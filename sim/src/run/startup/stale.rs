@@ -24,7 +24,13 @@ pub(super) struct StaleStart {
 
 impl StaleStart {
     /// Runs it on machine `at`, whose member is `current`, and then puts the real directory back.
-    pub fn run(self, cluster: &mut Cluster, at: usize, current: Identity, downtime: u64) -> Check {
+    pub(crate) fn run(
+        self,
+        cluster: &mut Cluster,
+        at: usize,
+        current: Identity,
+        downtime: u64,
+    ) -> Check {
         let machine = &mut cluster.machines[at];
         machine.kill();
         let own = (

@@ -39,16 +39,16 @@ pub(super) struct Outline {
 }
 
 impl Outline {
-    pub fn new(initial: usize) -> Self {
+    pub(crate) fn new(initial: usize) -> Self {
         Self { initial, voters: (0..initial).collect(), ..Self::default() }
     }
 
-    pub fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.unsettled.is_empty()
     }
 
     /// The error or the warning for `step` as the next one.
-    pub fn check(&self, step: Step) -> Result<Option<String>, String> {
+    pub(crate) fn check(&self, step: Step) -> Result<Option<String>, String> {
         let word = step.action.word();
         if step.overlap.is_some() && !step.action.can_overlap() && step.action != Action::Rebuild {
             return Err(format!("`{word}` cannot overlap the next step; remove `overlap`"));
@@ -71,7 +71,7 @@ impl Outline {
     }
 
     /// Why `step` does not apply, if it does not.
-    pub fn skips(&self, Step { action, machine, .. }: Step) -> Option<String> {
+    pub(crate) fn skips(&self, Step { action, machine, .. }: Step) -> Option<String> {
         let is_voter = self.voters.contains(&machine);
         let is_member = is_voter || self.learners.contains(&machine);
         let is_sole_voter = is_voter && self.voters.len() == 1;
@@ -100,7 +100,7 @@ impl Outline {
     }
 
     /// Records a step that is not skipped.
-    pub fn apply(&mut self, step: Step) {
+    pub(crate) fn apply(&mut self, step: Step) {
         let at = step.machine;
         match step.action {
             Action::Add | Action::AddBesideCopy | Action::Replace => {

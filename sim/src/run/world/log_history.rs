@@ -9,7 +9,7 @@ use quorate_timeline::{Change, Log};
 use crate::cluster::Cluster;
 
 #[derive(Clone, Debug, Default)]
-pub struct LogHistory {
+pub(crate) struct LogHistory {
     /// The number of trace lines up to each change, and its member.
     pub changes: Vec<(u64, usize, Change)>,
     /// The latest logs.
@@ -18,7 +18,7 @@ pub struct LogHistory {
 
 impl LogHistory {
     /// Records the changes of an event, as of its first line in the trace.
-    pub fn observe(&mut self, cluster: &Cluster, earlier_lines: u64) {
+    pub(crate) fn observe(&mut self, cluster: &Cluster, earlier_lines: u64) {
         let lines = cluster.out.trace.lines().min(earlier_lines + 1);
         self.logs.resize_with(cluster.hosts.len(), Log::default);
         for (member, log) in self.logs.iter_mut().enumerate() {

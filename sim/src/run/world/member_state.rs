@@ -52,7 +52,7 @@ impl Look {
     }
 }
 
-pub fn summary(cluster: &Cluster, member: usize) -> Look {
+pub(crate) fn summary(cluster: &Cluster, member: usize) -> Look {
     let host = &cluster.hosts[member];
     let log = cluster.raft_model.log(member);
     let shown = tail(log.last(), SUMMARY_ENTRIES, |index| log.term_at(index));
@@ -82,7 +82,6 @@ pub fn summary(cluster: &Cluster, member: usize) -> Look {
 /// those that it last passed to its WAL.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RaftState {
     /// The candidate that received this member's vote in the current term.
     pub voted_for: Option<u64>,
@@ -108,20 +107,19 @@ pub struct RaftState {
 }
 
 impl RaftState {
-    #[doc(hidden)]
+    /// Returns the highest version of any key, or 0.
     #[must_use]
     pub fn highest_version(&self) -> i64 {
         self.keys.iter().map(|(.., version)| *version).max().unwrap_or(0)
     }
 
-    #[doc(hidden)]
+    /// Returns the store's revision, or 0 if it is unknown.
     #[must_use]
     pub fn revision(&self) -> i64 {
         self.revision.unwrap_or(0)
     }
 
     /// Whether the expiry of a lease has deleted a key since that earlier state.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_lost_key_to_expiry(&self, earlier: &Self) -> bool {
         let has_lost_key = self.revision > earlier.revision && self.keys.len() < earlier.keys.len();
@@ -131,7 +129,6 @@ impl RaftState {
 
 /// An election timer, measured by the member's own clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ElectionTimer {
     /// The time since the last reset.
     pub elapsed: Micros,
@@ -139,7 +136,7 @@ pub struct ElectionTimer {
     pub timeout: Micros,
 }
 
-pub fn raft_state(cluster: &Cluster, member: usize) -> RaftState {
+pub(crate) fn raft_state(cluster: &Cluster, member: usize) -> RaftState {
     let model = cluster.raft_model.log(member);
     let mut state =
         cluster.hosts[member].as_running().map(running_state).unwrap_or_else(|| RaftState {
@@ -188,7 +185,7 @@ fn first_keys(store: &Store) -> Vec<(String, String, i64)> {
     response.kvs.iter().map(describe).collect()
 }
 
-pub fn election_timer(cluster: &Cluster, member: usize) -> Option<ElectionTimer> {
+pub(crate) fn election_timer(cluster: &Cluster, member: usize) -> Option<ElectionTimer> {
     let node = cluster.hosts[member].as_running()?.consensus.raft_node();
     (!node.is_leader()).then(|| ElectionTimer {
         elapsed: node.election_elapsed().0 * TICK,

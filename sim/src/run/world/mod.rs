@@ -12,7 +12,6 @@
 mod log_history;
 mod member_state;
 #[cfg(not(target_family = "wasm"))]
-#[doc(hidden)]
 pub mod session;
 
 use std::any::Any;

@@ -30,7 +30,6 @@ pub const NOT_PLANTED: &str =
 
 /// The search for one bug.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Hunt {
     /// The planted bug.
     pub bug: Bug,

@@ -25,7 +25,7 @@ use crate::search::watch_plan;
 
 /// A valid plan without a seed.
 #[derive(Clone, Debug)]
-pub struct Setup {
+pub(crate) struct Setup {
     /// The plan stays text, because `workload` expands differently for each seed.
     lines: String,
     period: Range<Micros>,
@@ -33,7 +33,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    pub fn read(mut lines: Vec<Source<'_>>) -> Result<Self, String> {
+    pub(crate) fn read(mut lines: Vec<Source<'_>>) -> Result<Self, String> {
         let start = take(&mut lines, "measure-from", |time| TIME.parse(time))?.unwrap_or(0);
         let ignored = take(&mut lines, "ignore", str::parse)?.unwrap_or_default();
         let parsed = Parsed::from_lines(Format::V3, &lines).map_err(|error| error.to_string())?;
@@ -52,7 +52,7 @@ impl Setup {
         })
     }
 
-    pub fn plan_text(&self, seed: u64) -> String {
+    pub(crate) fn plan_text(&self, seed: u64) -> String {
         let ignore = if self.ignored.is_empty() {
             String::new()
         } else {
@@ -61,7 +61,7 @@ impl Setup {
         format!("quorate plan 3\nseed {seed}\n{ignore}{}", self.lines)
     }
 
-    pub fn measure(&self, seed: u64) -> Run {
+    pub(crate) fn measure(&self, seed: u64) -> Run {
         // A panic of a member is a verdict, so this one is a bug in the simulator.
         panics::catch(|| self.simulate(seed)).unwrap_or_else(|panic| {
             panic!("the simulator failed: {panic}\n{}", self.plan_text(seed))

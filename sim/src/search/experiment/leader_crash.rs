@@ -29,7 +29,7 @@ const FIRST_TERM: Term = Term(1);
 
 /// The settings of a trial. Most have the name and the default of a plan's setting.
 #[derive(Clone, Debug)]
-pub struct LeaderCrash {
+pub(crate) struct LeaderCrash {
     members: usize,
     election_timeout: Micros,
     max_election_timeout: Micros,
@@ -46,7 +46,7 @@ pub struct LeaderCrash {
 }
 
 impl LeaderCrash {
-    pub fn read(mut lines: Vec<Source<'_>>) -> Result<Self, String> {
+    pub(crate) fn read(mut lines: Vec<Source<'_>>) -> Result<Self, String> {
         let (plan, mut known) = (Settings::DEFAULT, Vec::new());
         macro_rules! setting {
             ($keyword:literal, $domain:expr, $default:expr) => {{
@@ -88,7 +88,7 @@ impl LeaderCrash {
         Err(format!("election-timeout ({}) must {rule}", Span(timeout)))
     }
 
-    pub fn measure(&self, seed: u64) -> Run {
+    pub(crate) fn measure(&self, seed: u64) -> Run {
         let run = panics::catch(|| Trial::new(self, seed).run()).unwrap_or_else(|panic| Run {
             violation: Some(Violation::new(Invariant::Assertion, panic)),
             ..Run::default()

@@ -200,7 +200,7 @@ impl<'a> Grid<'a> {
 }
 
 /// Removes the line with this keyword, and parses the rest of it.
-pub fn take<T>(
+pub(crate) fn take<T>(
     lines: &mut Vec<Source<'_>>,
     keyword: &str,
     parse: impl Fn(&str) -> Result<T, String>,

@@ -66,7 +66,6 @@ pub const FOLDER: &str = "target/explore";
 
 /// A plan that breaks an invariant.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Finding {
     /// The plan.
     pub plan: Plan,

@@ -24,7 +24,7 @@ type Reach = u8;
 
 /// All members, the messages in flight, and the remaining budget.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// The state of each member.
     pub nodes: Vec<InternedId>,
     wire: Wire,
@@ -73,7 +73,7 @@ pub struct Budget {
 
 /// An enabled action.
 #[derive(Clone, Copy, Debug)]
-pub struct Action {
+pub(crate) struct Action {
     /// The member that takes the step.
     pub node: usize,
     /// The event that it handles.
@@ -87,12 +87,12 @@ pub struct Action {
 
 impl Cluster {
     /// Creates the initial state.
-    pub fn new(nodes: Vec<InternedId>, remaining: Budget, history: InternedId) -> Self {
+    pub(crate) fn new(nodes: Vec<InternedId>, remaining: Budget, history: InternedId) -> Self {
         Self { nodes, wire: Wire::default(), remaining, history }
     }
 
     /// Returns all enabled actions.
-    pub fn actions(&self, table: &StepCache, bounds: &Bounds) -> Vec<Action> {
+    pub(crate) fn actions(&self, table: &StepCache, bounds: &Bounds) -> Vec<Action> {
         let mut all = Vec::with_capacity(32);
         self.arrivals(table, &mut all);
         for node in 0..self.nodes.len() {
@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     /// Returns the state after an action.
-    pub fn after(&self, action: &Action, table: &mut StepCache) -> Result<Self, Violation> {
+    pub(crate) fn after(&self, action: &Action, table: &mut StepCache) -> Result<Self, Violation> {
         let mut after = Self { remaining: action.remaining, ..self.clone() };
         if let Some((at, arrival)) = action.message {
             after.wire.take(at, arrival, table);

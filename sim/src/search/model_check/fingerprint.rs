@@ -11,13 +11,13 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use foldhash::quality::{FixedState, FoldHasher};
 
 /// The name of a field's struct, or `None` for any struct, and the name of the field.
-pub type Field = (Option<&'static str>, &'static str);
+pub(crate) type Field = (Option<&'static str>, &'static str);
 
 /// Fields that do not affect behavior. The first three are counters. The fourth is the index that
 /// all voters have, which is irrelevant because only the store triggers truncation here.
-pub const COUNTERS: &[Field] = &[CHANGES, MEMBERS_VERSION, LEASE_ROUND, REPLICATED_INDEX];
+pub(crate) const COUNTERS: &[Field] = &[CHANGES, MEMBERS_VERSION, LEASE_ROUND, REPLICATED_INDEX];
 /// While no write is in progress, the write numbers are omitted too.
-pub const IDLE_COUNTERS: &[Field] = &[
+pub(crate) const IDLE_COUNTERS: &[Field] = &[
     CHANGES,
     MEMBERS_VERSION,
     LEASE_ROUND,
@@ -33,12 +33,12 @@ const REPLICATED_INDEX: Field = (None, "replicated_index");
 const LEASE_ROUND: Field = (Some("Rounds"), "round");
 
 /// The hash of a value.
-pub fn hash_of(value: &impl Hash) -> u64 {
+pub(crate) fn hash_of(value: &impl Hash) -> u64 {
     FixedState::default().hash_one(value)
 }
 
 /// Hashes a value's `Debug` output, omitting the numbers in the given fields.
-pub fn fingerprint_of(value: &impl fmt::Debug, without: &[Field]) -> u128 {
+pub(crate) fn fingerprint_of(value: &impl fmt::Debug, without: &[Field]) -> u128 {
     let halves = [0, 0x9e37_79b9_7f4a_7c15].map(|seed| FixedState::with_seed(seed).build_hasher());
     let mut hasher =
         DebugHasher { halves, without, last: None, types: Vec::new(), is_left_out: false };

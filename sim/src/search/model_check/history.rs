@@ -15,7 +15,7 @@ const MAX_TERMS: usize = 16;
 
 /// The leaders and the committed log of a run so far.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     /// The leader of each term, counted from 1, or 0 for none.
     leaders: [u8; MAX_TERMS],
     /// Each entry, and the term in which it was committed.
@@ -27,7 +27,11 @@ pub struct History {
 impl History {
     /// Whether a step changes the history: the member wins an election, advances its commit index,
     /// or starts or finishes a read.
-    pub fn is_changed_by(before: &NodeSummary, now: &NodeSummary, read_index: Option<u64>) -> bool {
+    pub(crate) fn is_changed_by(
+        before: &NodeSummary,
+        now: &NodeSummary,
+        read_index: Option<u64>,
+    ) -> bool {
         Self::wins_election(before, now)
             || now.commit > before.commit
             || now.is_reading != before.is_reading
@@ -39,7 +43,7 @@ impl History {
     }
 
     /// Records and checks a member's step.
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
         node: usize,
         before: &NodeSummary,
@@ -100,7 +104,7 @@ impl History {
 }
 
 /// Checks Log Matching: logs with an entry of the same index and term are identical up to it.
-pub fn match_logs(one: &[LogEntry], other: &[LogEntry]) -> Result<(), Violation> {
+pub(crate) fn match_logs(one: &[LogEntry], other: &[LogEntry]) -> Result<(), Violation> {
     let last = one.iter().zip(other).rposition(|(one, other)| one.term == other.term);
     let Some(last) = last.filter(|last| one[..=*last] != other[..=*last]) else { return Ok(()) };
     let what =

@@ -80,7 +80,6 @@ pub struct Bounds {
 
 /// The result of a search.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Report {
     /// The number of distinct cluster states.
     pub states: usize,

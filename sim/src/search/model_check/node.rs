@@ -39,7 +39,7 @@ const TIMEOUT: Ticks = Ticks(2);
 
 /// Something that happens to a member.
 #[derive(Clone, Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// A message arrives.
     Receive(Envelope),
     /// An election timeout passes. A leader's heartbeat is due, too.
@@ -62,7 +62,7 @@ pub enum Event {
 
 /// The externally visible effects of an event.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Effects {
+pub(crate) struct Effects {
     /// The outgoing messages.
     pub sends: Vec<Envelope>,
     /// The applied index at which a read was served, if any.
@@ -71,7 +71,7 @@ pub struct Effects {
 
 /// A member, and what its disk holds.
 #[derive(Clone, Debug)]
-pub struct Node {
+pub(crate) struct Node {
     config: Config,
     member: Member,
     requests: u64,
@@ -101,7 +101,7 @@ struct Durable {
 impl Node {
     /// Creates a member. An initial member has the bootstrap entry, and any other has an empty
     /// disk. A lying disk reverts to this state in each crash.
-    pub fn new(id: NodeId, initial: &[NodeId], has_lying_disk: bool) -> Self {
+    pub(crate) fn new(id: NodeId, initial: &[NodeId], has_lying_disk: bool) -> Self {
         let mut config = Config::new(ClusterId(1), id, 0, 0);
         config.raft.heartbeat_interval = Ticks(1);
         config.raft.election_timeout = TIMEOUT;
@@ -136,7 +136,7 @@ impl Node {
     }
 
     /// Handles an event.
-    pub fn step(&mut self, event: Event) -> Effects {
+    pub(crate) fn step(&mut self, event: Event) -> Effects {
         match event {
             Event::Receive(envelope) => self.member.handle(Input::Receive(envelope)),
             Event::Timeout => {
@@ -270,22 +270,22 @@ impl Node {
     }
 
     /// Returns the member's Raft state.
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.member.view()
     }
 
     /// Whether it has writes that are not durable yet.
-    pub fn is_writing(&self) -> bool {
+    pub(crate) fn is_writing(&self) -> bool {
         !self.writes.is_empty()
     }
 
     /// Whether it has a pending read.
-    pub fn is_reading(&self) -> bool {
+    pub(crate) fn is_reading(&self) -> bool {
         self.read.is_some()
     }
 
     /// All entries since the first one, durable or not.
-    pub fn log(&self) -> Vec<Entry> {
+    pub(crate) fn log(&self) -> Vec<Entry> {
         let mut disk = self.disk.clone();
         self.writes.iter().for_each(|write| disk.put(write, &self.snapshot));
         disk.log

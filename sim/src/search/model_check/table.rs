@@ -23,11 +23,11 @@ use crate::base::violation::{Invariant, Violation};
 use crate::invariants::raft::quorums_overlap;
 
 /// The ID of an interned member state, message, entry or history.
-pub type InternedId = u32;
+pub(crate) type InternedId = u32;
 
 /// An event, with its message interned.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Cause {
+pub(crate) enum Cause {
     Receive(InternedId),
     Timeout,
     Persist,
@@ -41,7 +41,7 @@ pub enum Cause {
 
 /// The part of a member's state that the search inspects.
 #[derive(Debug)]
-pub struct NodeSummary {
+pub(crate) struct NodeSummary {
     pub term: u64,
     pub role: RoleKind,
     pub is_writing: bool,
@@ -57,7 +57,7 @@ pub struct NodeSummary {
 
 /// An entry in a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogEntry {
+pub(crate) struct LogEntry {
     pub term: u64,
     /// The interned term and command.
     pub number: InternedId,
@@ -65,7 +65,7 @@ pub struct LogEntry {
 
 /// The part of a message that the search inspects.
 #[derive(Clone, Copy, Debug)]
-pub struct MessageSummary {
+pub(crate) struct MessageSummary {
     pub from: usize,
     pub to: usize,
     pub term: u64,
@@ -74,7 +74,7 @@ pub struct MessageSummary {
 
 /// Classifies a message by the recipients that can act on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A pre-vote request or response.
     PreVote,
     /// A heartbeat outside a read round.
@@ -93,7 +93,7 @@ pub enum Kind {
 
 /// The result of one step of a member.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub(crate) struct Step {
     /// Its next state.
     pub next: InternedId,
     /// The outgoing messages.
@@ -117,7 +117,7 @@ pub struct Counts {
 
 /// All states, messages and steps encountered so far.
 #[derive(Default)]
-pub struct StepCache {
+pub(crate) struct StepCache {
     /// Whether to distinguish states that differ only in counters.
     pub is_exact: bool,
     nodes: Vec<(Node, NodeSummary)>,
@@ -132,17 +132,17 @@ pub struct StepCache {
 
 impl StepCache {
     /// Returns the summary of an interned member state.
-    pub fn node(&self, node: InternedId) -> &NodeSummary {
+    pub(crate) fn node(&self, node: InternedId) -> &NodeSummary {
         &self.nodes[node as usize].1
     }
 
     /// Returns the summary of an interned message.
-    pub fn message(&self, message: InternedId) -> MessageSummary {
+    pub(crate) fn message(&self, message: InternedId) -> MessageSummary {
         self.messages[message as usize].1
     }
 
     /// Returns the statistics so far.
-    pub fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> Counts {
         let is_snapshot = |(envelope, _): &&(Envelope, MessageSummary)| {
             matches!(envelope.message, Message::InstallSnapshot { .. })
         };
@@ -158,7 +158,7 @@ impl StepCache {
     }
 
     /// Returns the result of an event at a member, computing it on first use.
-    pub fn step(&mut self, node: InternedId, cause: Cause) -> Result<Step, Violation> {
+    pub(crate) fn step(&mut self, node: InternedId, cause: Cause) -> Result<Step, Violation> {
         if let Some(step) = self.steps.get(&(node, cause)) {
             return step.clone();
         }
@@ -188,7 +188,7 @@ impl StepCache {
     }
 
     /// Interns a member's state. A new state is checked against the invariants of a single log.
-    pub fn intern_node(&mut self, node: Node) -> Result<InternedId, Violation> {
+    pub(crate) fn intern_node(&mut self, node: Node) -> Result<InternedId, Violation> {
         let fingerprint = fingerprint_of(
             &node,
             match node.is_writing() {
@@ -236,7 +236,7 @@ impl StepCache {
     }
 
     /// Interns a history.
-    pub fn intern_history(&mut self, history: History) -> InternedId {
+    pub(crate) fn intern_history(&mut self, history: History) -> InternedId {
         let next = self.histories.len() as InternedId;
         let number = *self.history_numbers.entry(history.clone()).or_insert(next);
         if number == next {
@@ -246,7 +246,7 @@ impl StepCache {
     }
 
     /// Returns the history after a member's step from one state to another.
-    pub fn next_history(
+    pub(crate) fn next_history(
         &mut self,
         history: InternedId,
         node: usize,
@@ -263,7 +263,7 @@ impl StepCache {
     }
 
     /// Describes an event as a trace does, followed by the member's resulting state.
-    pub fn describe(&self, node: usize, cause: Cause, after: Option<InternedId>) -> String {
+    pub(crate) fn describe(&self, node: usize, cause: Cause, after: Option<InternedId>) -> String {
         let what = match cause {
             Cause::Receive(message) => format!("receive {}", self.messages[message as usize].0),
             Cause::Timeout => "timeout".to_owned(),
@@ -303,7 +303,7 @@ fn check_requests(log: &[Entry]) -> Result<(), Violation> {
 
 impl NodeSummary {
     /// Whether the member leads.
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.role == RoleKind::Leader
     }
 }
@@ -322,7 +322,7 @@ impl fmt::Display for NodeSummary {
 
 impl MessageSummary {
     /// Returns the sender and the recipient.
-    pub fn link(&self) -> (usize, usize) {
+    pub(crate) fn link(&self) -> (usize, usize) {
         (self.from, self.to)
     }
 }

@@ -14,11 +14,11 @@ use super::table::{InternedId, Kind, MessageSummary, StepCache};
 
 /// The messages, sorted by link so that the order across links does not distinguish states.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Wire(Vec<InternedId>);
+pub(crate) struct Wire(Vec<InternedId>);
 
 /// How a message arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Arrival {
+pub(crate) enum Arrival {
     /// Any earlier messages on its link are lost.
     InOrder,
     /// Like `InOrder`, but a duplicate stays in flight.
@@ -29,7 +29,10 @@ pub enum Arrival {
 
 impl Wire {
     /// Returns each message with its index and the number of earlier messages on its link.
-    pub fn messages(&self, table: &StepCache) -> impl Iterator<Item = (usize, InternedId, u8)> {
+    pub(crate) fn messages(
+        &self,
+        table: &StepCache,
+    ) -> impl Iterator<Item = (usize, InternedId, u8)> {
         let (mut last, mut before) = (None, 0);
         self.0.iter().enumerate().map(move |(at, number)| {
             let link = table.message(*number).link();
@@ -39,14 +42,14 @@ impl Wire {
     }
 
     /// Appends a message to its link.
-    pub fn put(&mut self, number: InternedId, table: &StepCache) {
+    pub(crate) fn put(&mut self, number: InternedId, table: &StepCache) {
         let link = table.message(number).link();
         let at = self.0.partition_point(|other| table.message(*other).link() <= link);
         self.0.insert(at, number);
     }
 
     /// Delivers the message at index `at`.
-    pub fn take(&mut self, at: usize, arrival: Arrival, table: &StepCache) {
+    pub(crate) fn take(&mut self, at: usize, arrival: Arrival, table: &StepCache) {
         let link = table.message(self.0[at]).link();
         let first = self.0.partition_point(|other| table.message(*other).link() < link);
         match arrival {
@@ -57,7 +60,7 @@ impl Wire {
     }
 
     /// Drops the messages that are obsolete (see the module documentation).
-    pub fn drop_obsolete(&mut self, nodes: &[InternedId], table: &StepCache) {
+    pub(crate) fn drop_obsolete(&mut self, nodes: &[InternedId], table: &StepCache) {
         self.0.retain(|number| {
             let MessageSummary { from, to, term, kind } = table.message(*number);
             let (sender, receiver) = (table.node(nodes[from]), table.node(nodes[to]));

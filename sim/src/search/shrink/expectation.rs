@@ -7,7 +7,12 @@ use crate::plan::{Expect, Fault, FaultKind, Plan, Target, Trigger};
 use crate::run::Outcome;
 use crate::search::replay;
 
-pub fn after_fix(plan: &Plan, planted: Option<Bug>, format: Format, outcome: &Outcome) -> Expect {
+pub(crate) fn after_fix(
+    plan: &Plan,
+    planted: Option<Bug>,
+    format: Format,
+    outcome: &Outcome,
+) -> Expect {
     let mut expect = replay::expectation(plan, planted, outcome);
     // Only a planted bug can be switched off. With a real one, any other count may be its symptom.
     let is_certain = |counter| plan.faults.iter().any(|it| certain_count(it) == Some(counter));

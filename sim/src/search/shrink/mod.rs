@@ -98,7 +98,6 @@ impl fmt::Display for Size {
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Shrunk {
     /// The plan, including what a replay must reach.
     pub plan: Plan,

@@ -28,7 +28,7 @@ const PROBE_NUMBER_BASE: u32 = 1_000_000;
 const RENEWAL_NUMBER_BASE: u32 = 2_000_000;
 const RENEWALS_PER_OP: u32 = 100;
 /// Each client numbers its sessions in a range of this size.
-pub const SESSIONS_PER_CLIENT: u64 = 100_000;
+pub(crate) const SESSIONS_PER_CLIENT: u64 = 100_000;
 /// The lease that all probers renew in the mixed workload, and its TTL in seconds.
 const SHARED_LEASE: i64 = 78;
 const SHARED_TTL: i64 = 3;
@@ -36,7 +36,7 @@ const SHARED_TTL: i64 = 3;
 const RENEWAL_INTERVAL: Micros = 1300 * MILLI;
 const RENEWAL_WINDOW: Micros = 60 * MILLI;
 /// The lease that is granted after the faults to check expiry.
-pub const LONG_LEASE: LeaseId = LeaseId(77);
+pub(crate) const LONG_LEASE: LeaseId = LeaseId(77);
 
 impl Clients {
     /// Keeps a prober writing while a follower is catching up or being disturbed, unless the prober
@@ -54,21 +54,21 @@ impl Clients {
     }
 
     /// Makes the probers send requests again.
-    pub fn resume_probers(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn resume_probers(&mut self, cluster: &mut Cluster) {
         for client in self.all_probers() {
             self.continue_writing(cluster, client);
             cluster.schedule_after(1, Event::SendRequest { client });
         }
     }
 
-    pub fn start_clients(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn start_clients(&mut self, cluster: &mut Cluster) {
         for client in 0..self.planned {
             self.schedule_next_op(cluster, client);
         }
     }
 
     /// Queues a put and a read of all keys for every prober.
-    pub fn start_probers(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn start_probers(&mut self, cluster: &mut Cluster) {
         let everything =
             Range { keys: Keys::From(0), limit: 0, at: None, serializable: false, only: None };
         let mut expiry_check_ttl = cluster.plan.settings.expiry_check_ttl;
@@ -92,7 +92,7 @@ impl Clients {
         }
     }
 
-    pub fn send_next(&mut self, cluster: &mut Cluster, client: usize) {
+    pub(crate) fn send_next(&mut self, cluster: &mut Cluster, client: usize) {
         let is_prober = client >= self.first_prober();
         if (!is_prober && cluster.timeline.phase != Phase::Safety)
             || self.list[client].pending.is_some()
@@ -251,7 +251,7 @@ impl Clients {
         cluster.schedule_after(timeout, Event::CallTimeout { client, number });
     }
 
-    pub fn on_timeout(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
+    pub(crate) fn on_timeout(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
         let caller = &self.list[client];
         if caller.pending.as_ref().is_some_and(|pending| pending.open_call.number == number) {
             let why = "no answer in time".to_owned();
@@ -259,7 +259,7 @@ impl Clients {
         }
     }
 
-    pub fn on_reply(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
+    pub(crate) fn on_reply(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
         let caller = &mut self.list[client];
         let Some(pending) = caller.pending.as_ref().filter(|it| it.open_call.number == number)
         else {
@@ -347,7 +347,7 @@ impl Clients {
     }
 
     /// Turns a member's response into the client's reply, and sends it.
-    pub fn respond_to_client(
+    pub(crate) fn respond_to_client(
         &mut self,
         cluster: &mut Cluster,
         checker: &mut dyn Checker,
@@ -373,7 +373,7 @@ impl Clients {
     }
 
     /// Sends a response or a connection error to a client.
-    pub fn reply(&mut self, cluster: &mut Cluster, origin: CallOrigin, reply: Reply) {
+    pub(crate) fn reply(&mut self, cluster: &mut Cluster, origin: CallOrigin, reply: Reply) {
         match origin {
             CallOrigin::Client(client, number) => {
                 if self.queue_reply(client, number, reply) {

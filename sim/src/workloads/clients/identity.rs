@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::plan::Name;
 
 /// Returns the credentials that a client sends with `request`.
-pub fn credentials(
+pub(crate) fn credentials(
     cluster: &Cluster,
     clients: &[Client],
     client: usize,
@@ -32,7 +32,7 @@ pub fn credentials(
 }
 
 /// Returns root's certificate, or no credentials if the plan does not use auth.
-pub fn root_credentials(cluster: &Cluster) -> Credentials {
+pub(crate) fn root_credentials(cluster: &Cluster) -> Credentials {
     if !cluster.plan.settings.auth {
         return Credentials::None;
     }
@@ -40,7 +40,7 @@ pub fn root_credentials(cluster: &Cluster) -> Credentials {
 }
 
 /// Returns the token issued by Authenticate call `number`.
-pub fn token(number: u32) -> TokenId {
+pub(crate) fn token(number: u32) -> TokenId {
     let mut id = [0; 32];
     id[..4].copy_from_slice(&number.to_be_bytes());
     TokenId(id)

@@ -26,7 +26,7 @@ const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 1, leases: 8 };
 
 /// The client side of the keep-alive streams, by client index.
 #[derive(Debug, Default)]
-pub struct Keepers {
+pub(crate) struct Keepers {
     streams: BTreeMap<usize, Stream>,
     opened: u64,
 }
@@ -53,7 +53,7 @@ impl Stream {
 
 impl Keepers {
     /// Describes a request that is still awaiting a response on an open stream, if any.
-    pub fn unanswered(&self) -> Option<String> {
+    pub(crate) fn unanswered(&self) -> Option<String> {
         let mut streams = self.streams.iter();
         streams.find_map(|(client, stream)| {
             let (lease, _) = stream.pending.front()?;
@@ -62,13 +62,13 @@ impl Keepers {
     }
 
     /// Closes all streams, and returns their pending requests with an unknown outcome.
-    pub fn close(&mut self) -> Vec<Operation> {
+    pub(crate) fn close(&mut self) -> Vec<Operation> {
         let streams = std::mem::take(&mut self.streams).into_values();
         streams.flat_map(|stream| stream.into_record("the run ended")).collect()
     }
 
     /// Sends a renewal, opening a stream if the client has none.
-    pub fn renew(
+    pub(crate) fn renew(
         &mut self,
         cluster: &mut Cluster,
         clients: &mut [Client],
@@ -105,7 +105,7 @@ impl Keepers {
     }
 
     /// Handles a response from the consensus actor. Returns whether it was for a keep-alive stream.
-    pub fn on_response(
+    pub(crate) fn on_response(
         &mut self,
         cluster: &mut Cluster,
         operations: &mut Vec<Operation>,
@@ -136,7 +136,7 @@ impl Keepers {
     }
 
     /// Reads the next response on the client's stream and records it.
-    pub fn read_response(
+    pub(crate) fn read_response(
         &mut self,
         cluster: &mut Cluster,
         operations: &mut Vec<Operation>,
@@ -185,7 +185,7 @@ impl Keepers {
     }
 
     /// Closes all streams to a member that has stopped.
-    pub fn disconnect_member(
+    pub(crate) fn disconnect_member(
         &mut self,
         cluster: &mut Cluster,
         operations: &mut Vec<Operation>,

@@ -7,17 +7,17 @@
 //! A call is recorded as rejected only if it certainly had no effect. Otherwise its outcome is
 //! unknown.
 
-pub mod driver;
-pub mod identity;
+pub(crate) mod driver;
+pub(crate) mod identity;
 mod keep_alive;
 mod observed;
-pub mod range_streams;
+pub(crate) mod range_streams;
 mod repeated_keys;
-pub mod requests;
+pub(crate) mod requests;
 mod statistics;
 mod users;
 mod watch_streams;
-pub mod watcher;
+pub(crate) mod watcher;
 
 use std::collections::VecDeque;
 
@@ -37,7 +37,7 @@ use crate::plan::{Op, Plan, Request};
 
 /// All clients.
 #[derive(Debug)]
-pub struct Clients {
+pub(crate) struct Clients {
     pub list: Vec<Client>,
     /// The number of clients that follow the plan. They come first in `list`, followed by their
     /// keepers and then the probers.
@@ -50,7 +50,7 @@ pub struct Clients {
 }
 
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     member: usize,
     sessions: u64,
     script: VecDeque<Op>,
@@ -66,7 +66,7 @@ pub struct Client {
 }
 
 #[derive(Debug)]
-pub struct Pending {
+pub(crate) struct Pending {
     open_call: OpenCall,
     call: ApiRequest,
     credentials: Credentials,
@@ -81,7 +81,7 @@ pub struct Pending {
 }
 
 impl Clients {
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         let (members, machines) = (plan.settings.members as usize, plan.settings.machines());
         let planned = plan.settings.clients as usize;
         let initial_members =
@@ -102,13 +102,17 @@ impl Clients {
     }
 
     /// Returns the target member, request and credentials of a pending call.
-    pub fn call(&self, client: usize, number: u32) -> Option<(usize, ApiRequest, Credentials)> {
+    pub(crate) fn call(
+        &self,
+        client: usize,
+        number: u32,
+    ) -> Option<(usize, ApiRequest, Credentials)> {
         let pending = self.pending_call(client, number)?;
         Some((self.list[client].member, pending.call.clone(), pending.credentials.clone()))
     }
 
     /// Returns a borrowed view of a call, for the checker.
-    pub fn client_call(&self, client: usize, number: u32) -> ClientCall<'_> {
+    pub(crate) fn client_call(&self, client: usize, number: u32) -> ClientCall<'_> {
         let pending = self.pending_call(client, number).map(|it| (&it.call, &it.credentials));
         ClientCall { number, pending }
     }
@@ -118,7 +122,7 @@ impl Clients {
     }
 
     /// Records which member process accepted the pending call.
-    pub fn connected(&mut self, client: usize, member: usize, boot: u64) {
+    pub(crate) fn connected(&mut self, client: usize, member: usize, boot: u64) {
         if let Some(pending) = &mut self.list[client].pending {
             pending.endpoint = Some((member, boot));
         }
@@ -126,7 +130,7 @@ impl Clients {
 
     /// Stores a page of a streamed range. Returns the page count, or `None` if the call is no
     /// longer pending.
-    pub fn receive_page(
+    pub(crate) fn receive_page(
         &mut self,
         client: usize,
         number: u32,
@@ -139,14 +143,14 @@ impl Clients {
     }
 
     /// Returns the key-values of a streamed range that the client has received so far.
-    pub fn pages(&self, client: usize, number: u32) -> impl Iterator<Item = &KeyValue> {
+    pub(crate) fn pages(&self, client: usize, number: u32) -> impl Iterator<Item = &KeyValue> {
         let pending = self.list[client].pending.as_ref();
         let pending = pending.filter(|pending| pending.open_call.number == number);
         pending.into_iter().flat_map(|pending| pending.pages.iter().flatten())
     }
 
     /// Stores a reply for delivery. Returns whether the client is still waiting for it.
-    pub fn queue_reply(&mut self, client: usize, number: u32, reply: Reply) -> bool {
+    pub(crate) fn queue_reply(&mut self, client: usize, number: u32, reply: Reply) -> bool {
         let client = &mut self.list[client];
         let is_waiting =
             client.pending.as_ref().is_some_and(|pending| pending.open_call.number == number);
@@ -159,29 +163,29 @@ impl Clients {
     }
 
     /// Returns whether no planned client or keeper has a pending call.
-    pub fn are_idle(&self) -> bool {
+    pub(crate) fn are_idle(&self) -> bool {
         self.list[..self.first_prober()].iter().all(|client| client.pending.is_none())
     }
 
     /// Returns whether every prober has completed all its requests.
-    pub fn probers_done(&self) -> bool {
+    pub(crate) fn probers_done(&self) -> bool {
         self.list[self.all_probers()].iter().all(|prober| prober.probe_queue.is_empty())
     }
 
     /// Drops the queued probes for a member that is permanently down.
-    pub fn stop_probing_member(&mut self, member: usize) {
+    pub(crate) fn stop_probing_member(&mut self, member: usize) {
         let probers = self.all_probers();
         let connected = self.list[probers].iter_mut().filter(|prober| prober.member == member);
         connected.for_each(|prober| prober.probe_queue.clear());
     }
 
     /// Returns the numbers of the plan's operations that have not been sent.
-    pub fn unsent(&self) -> Vec<u32> {
+    pub(crate) fn unsent(&self) -> Vec<u32> {
         self.list.iter().flat_map(|client| &client.script).map(|op| op.number).collect()
     }
 
     /// Returns the history of all clients. Pending calls get an unknown outcome.
-    pub fn close(&mut self) -> Vec<Record> {
+    pub(crate) fn close(&mut self) -> Vec<Record> {
         for client in &mut self.list {
             if let Some(pending) = client.pending.take() {
                 let why = "the run ended".to_owned();
@@ -194,17 +198,17 @@ impl Clients {
     }
 
     /// Returns the indexes of the probers.
-    pub fn all_probers(&self) -> std::ops::Range<usize> {
+    pub(crate) fn all_probers(&self) -> std::ops::Range<usize> {
         self.first_prober()..self.list.len()
     }
 
     /// Returns the member that a client is connected to.
-    pub fn member(&self, client: usize) -> usize {
+    pub(crate) fn member(&self, client: usize) -> usize {
         self.list[client].member
     }
 
     /// Appends a request to a prober's queue.
-    pub fn queue_probe(&mut self, prober: usize, request: Request) {
+    pub(crate) fn queue_probe(&mut self, prober: usize, request: Request) {
         self.list[prober].probe_queue.push_back(request);
     }
 

@@ -16,7 +16,7 @@ use crate::plan::RevisionRef;
 
 /// The state that one client has observed.
 #[derive(Debug)]
-pub struct Observed {
+pub(crate) struct Observed {
     /// The newest revision.
     pub newest: i64,
     /// The last observed version of each key.
@@ -27,7 +27,7 @@ pub struct Observed {
 
 /// The revisions observed by any client.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ObservedByAny {
+pub(crate) struct ObservedByAny {
     /// The newest revision.
     pub newest: i64,
     /// The newest revision that deleted something.
@@ -38,18 +38,18 @@ pub struct ObservedByAny {
 
 impl Observed {
     /// Creates the state of a client that has received no response yet.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { newest: 1, kvs: BTreeMap::new(), own_lease: None }
     }
 
     /// Returns the last observed version of `key`. A key that was never observed is treated as
     /// absent.
-    pub fn kv(&self, key: &Bytes) -> KeyValue {
+    pub(crate) fn kv(&self, key: &Bytes) -> KeyValue {
         self.kvs.get(key).cloned().unwrap_or_default()
     }
 
     /// Resolves a plan's relative revision.
-    pub fn revision(&self, point: RevisionRef, observed_by_any: &ObservedByAny) -> i64 {
+    pub(crate) fn revision(&self, point: RevisionRef, observed_by_any: &ObservedByAny) -> i64 {
         match point {
             RevisionRef::Back(by) => (self.newest - i64::from(by)).max(1),
             RevisionRef::Ahead(by) => self.newest + i64::from(by),
@@ -59,7 +59,7 @@ impl Observed {
     }
 
     /// Updates the observed state from a reply.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         call: &ApiRequest,
         reply: &Reply,

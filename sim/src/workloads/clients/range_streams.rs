@@ -36,7 +36,7 @@ const SLOW_PAGE_PPM: u32 = 300_000;
 impl Clients {
     /// Whether a snapshot has interrupted a stream of the current revision. The server reports that
     /// as `Unavailable`.
-    pub fn is_interrupted(
+    pub(crate) fn is_interrupted(
         &self,
         cluster: &Cluster,
         member: usize,
@@ -52,7 +52,7 @@ impl Clients {
     }
 
     /// Sends a page, and suspends the stream until the client has read it.
-    pub fn send_page(
+    pub(crate) fn send_page(
         &mut self,
         cluster: &mut Cluster,
         checker: &mut dyn Checker,
@@ -84,7 +84,7 @@ impl Clients {
     }
 
     /// Compares the concatenated pages with the same range, read at once at the same revision.
-    pub fn check_stream(
+    pub(crate) fn check_stream(
         &self,
         cluster: &mut Cluster,
         member: usize,
@@ -130,7 +130,7 @@ impl Clients {
 }
 
 /// Randomly turns a range into a streamed range, or makes a transaction's ranges serializable.
-pub fn vary_request(cluster: &Cluster, number: u32, request: Request) -> Request {
+pub(crate) fn vary_request(cluster: &Cluster, number: u32, request: Request) -> Request {
     match request {
         Request::Range(range) if is_streamed(cluster, number) => Request::RangeStream(range),
         Request::Txn(txn) => Request::Txn(mix_serializable_ranges(cluster, number, txn)),

@@ -7,7 +7,7 @@ use quorate_core::api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest}
 use crate::base::keyed_rng::KeyedRng;
 
 /// Adds deletes around the first put of most branches.
-pub fn add_deletes(txn: &mut TxnRequest, rng: KeyedRng) {
+pub(crate) fn add_deletes(txn: &mut TxnRequest, rng: KeyedRng) {
     for (list, nth) in [(&mut txn.success, 0), (&mut txn.failure, 1)] {
         let rng = rng.of(nth);
         let first_put = list.iter().enumerate().find_map(|(at, it)| match &it.request {

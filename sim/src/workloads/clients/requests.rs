@@ -23,7 +23,7 @@ use crate::plan::{
 use crate::workloads::invalid::keys::NO_LEASE;
 
 /// Builds the API request for one operation of a plan.
-pub struct RequestBuilder<'a> {
+pub(crate) struct RequestBuilder<'a> {
     /// The client that sends the request.
     pub client: u8,
     /// The number of the operation.
@@ -40,7 +40,7 @@ pub struct RequestBuilder<'a> {
 
 impl RequestBuilder<'_> {
     /// Builds the API request. Returns `None` for stream operations.
-    pub fn build(mut self, request: &Request) -> Option<ApiRequest> {
+    pub(crate) fn build(mut self, request: &Request) -> Option<ApiRequest> {
         Some(match request {
             Request::Put(put) => ApiRequest::Put(self.put(put)),
             Request::Delete(delete) => ApiRequest::DeleteRange(delete_range(delete)),
@@ -199,7 +199,7 @@ fn relation(relation: Relation) -> CompareResult {
 }
 
 /// Builds a watch request. A `start_revision` of 0 watches from now on.
-pub fn watch_request(watch: &Watch, start_revision: i64) -> WatchCreateRequest {
+pub(crate) fn watch_request(watch: &Watch, start_revision: i64) -> WatchCreateRequest {
     let (key, range_end) = bounds(watch.keys);
     let filters = match watch.without {
         None => Vec::new(),
@@ -220,7 +220,7 @@ pub fn watch_request(watch: &Watch, start_revision: i64) -> WatchCreateRequest {
 }
 
 /// Converts `keys` to the API's `key` and `range_end`.
-pub fn bounds(keys: Keys) -> (Bytes, Bytes) {
+pub(crate) fn bounds(keys: Keys) -> (Bytes, Bytes) {
     match keys {
         Keys::One(key) => (key_name(key), Bytes::new()),
         Keys::Span(first, end) => (key_name(first), key_name(end)),
@@ -229,7 +229,7 @@ pub fn bounds(keys: Keys) -> (Bytes, Bytes) {
 }
 
 /// Returns the key for a plan's key number, such as `k07`.
-pub fn key_name(key: u8) -> Bytes {
+pub(crate) fn key_name(key: u8) -> Bytes {
     Bytes::from(format!("k{key:02}"))
 }
 

@@ -8,7 +8,7 @@ use crate::base::counters::{Counter, Counters};
 use crate::cluster::reply::Reply;
 
 /// Counts a reply. `newest` is the newest revision that any client had seen when the call was sent.
-pub fn count_reply(counters: &mut Counters, call: &ApiRequest, reply: &Reply, newest: i64) {
+pub(crate) fn count_reply(counters: &mut Counters, call: &ApiRequest, reply: &Reply, newest: i64) {
     match reply {
         Reply::LeaseGrant(_) => counters.count(Counter::LeasesGranted),
         Reply::KeepAlive(renewed) => counters.count(if renewed.ttl > 0 {

@@ -16,7 +16,7 @@ use super::requests::bounds;
 use crate::plan::{Access, UserChange};
 
 /// Converts a change into its API message.
-pub fn auth_change(change: UserChange, number: u32) -> Change {
+pub(crate) fn auth_change(change: UserChange, number: u32) -> Change {
     let hashed_password = number.to_string();
     match change {
         UserChange::Check(true) => Change::Enable(AuthEnableRequest {}),

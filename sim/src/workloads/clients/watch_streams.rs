@@ -32,7 +32,7 @@ type StreamKey = (usize, Stream);
 
 /// All streams of a run.
 #[derive(Debug, Default)]
-pub struct Streams {
+pub(crate) struct Streams {
     streams: BTreeMap<StreamKey, ClientStream>,
     /// The streams by their server-side ID.
     by_id: BTreeMap<StreamId, StreamKey>,
@@ -69,7 +69,7 @@ struct Link {
 
 impl Streams {
     /// Returns whether every watcher has seen all events up to `revision`.
-    pub fn have_seen(&self, revision: i64) -> bool {
+    pub(crate) fn have_seen(&self, revision: i64) -> bool {
         self.streams
             .values()
             .flat_map(|client_stream| &client_stream.watchers)
@@ -77,7 +77,7 @@ impl Streams {
     }
 
     /// Describes the first watcher that has not seen all events up to `revision`.
-    pub fn lagging_watcher(&self, revision: i64) -> Option<String> {
+    pub(crate) fn lagging_watcher(&self, revision: i64) -> Option<String> {
         let late = |client_stream: &ClientStream| {
             client_stream.watchers.iter().find(|it| !it.has_seen(revision)).map(Watcher::to_string)
         };
@@ -88,7 +88,7 @@ impl Streams {
 
     /// Describes the first watcher on `members` that requested progress notifications but has
     /// received nothing since `since`.
-    pub fn overdue_progress(
+    pub(crate) fn overdue_progress(
         &self,
         members: &[usize],
         newest: i64,
@@ -106,7 +106,7 @@ impl Streams {
     }
 
     /// Returns the history of all watches, including those that are still running.
-    pub fn close(&mut self) -> Vec<history::Watch> {
+    pub(crate) fn close(&mut self) -> Vec<history::Watch> {
         let running = std::mem::take(&mut self.streams)
             .into_values()
             .flat_map(|client_stream| client_stream.watchers);
@@ -116,7 +116,7 @@ impl Streams {
     }
 
     /// Creates a watch, opening its stream if necessary.
-    pub fn watch(
+    pub(crate) fn watch(
         &mut self,
         cluster: &mut Cluster,
         clients: &mut [Client],
@@ -143,7 +143,7 @@ impl Streams {
     }
 
     /// Sends a request to open a stream, and schedules a retry if the member is unreachable.
-    pub fn open_stream(
+    pub(crate) fn open_stream(
         &mut self,
         cluster: &mut Cluster,
         clients: &mut [Client],
@@ -170,7 +170,7 @@ impl Streams {
     }
 
     /// Schedules another attempt to open a stream, after a rejection or a connection failure.
-    pub fn retry_open(&mut self, cluster: &mut Cluster, (client, stream): StreamKey) {
+    pub(crate) fn retry_open(&mut self, cluster: &mut Cluster, (client, stream): StreamKey) {
         if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
             client_stream.opening = false;
             cluster.schedule_after(
@@ -181,7 +181,7 @@ impl Streams {
     }
 
     /// Handles the response to a request to open a stream.
-    pub fn on_open_response(
+    pub(crate) fn on_open_response(
         &mut self,
         cluster: &mut Cluster,
         clients: &mut [Client],
@@ -235,7 +235,7 @@ impl Streams {
     }
 
     /// Cancels the watch that operation `op` created.
-    pub fn cancel(&mut self, cluster: &mut Cluster, client: usize, op: u32) {
+    pub(crate) fn cancel(&mut self, cluster: &mut Cluster, client: usize, op: u32) {
         let now = cluster.now;
         let mut due = Vec::new();
         for ((owner, _), client_stream) in &mut self.streams {
@@ -257,7 +257,12 @@ impl Streams {
     }
 
     /// Sends a progress request on a stream.
-    pub fn request_progress(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
+    pub(crate) fn request_progress(
+        &mut self,
+        cluster: &mut Cluster,
+        client: usize,
+        stream: Stream,
+    ) {
         let link = self.streams.get(&(client, stream)).and_then(|client_stream| client_stream.link);
         if let Some(Link { id, member, .. }) = link {
             watch_hub::send(cluster, member, WatchInput::Progress(id));
@@ -265,14 +270,14 @@ impl Streams {
     }
 
     /// Sets how long the client takes to read each message of a stream.
-    pub fn set_read_delay(&mut self, client: usize, stream: Stream, delay: Micros) {
+    pub(crate) fn set_read_delay(&mut self, client: usize, stream: Stream, delay: Micros) {
         if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
             (client_stream.read_delay, client_stream.was_slow) = (delay.max(1), true);
         }
     }
 
     /// Closes a stream from the client side.
-    pub fn close_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
+    pub(crate) fn close_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
         let Some(client_stream) = self.streams.remove(&(client, stream)) else {
             return;
         };
@@ -287,7 +292,7 @@ impl Streams {
     }
 
     /// Queues a watch response for the client to read.
-    pub fn deliver(
+    pub(crate) fn deliver(
         &mut self,
         cluster: &mut Cluster,
         checker: &mut dyn Checker,
@@ -314,7 +319,7 @@ impl Streams {
     }
 
     /// Reads and handles the next message of a stream.
-    pub fn read_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
+    pub(crate) fn read_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
         let now = cluster.now;
         let key = (client, stream);
         let Some(client_stream) = self.streams.get_mut(&key) else { return };
@@ -382,13 +387,13 @@ impl Streams {
     }
 
     /// Handles a stream that the member has terminated.
-    pub fn end_stream(&mut self, cluster: &mut Cluster, id: StreamId, reason: &str) {
+    pub(crate) fn end_stream(&mut self, cluster: &mut Cluster, id: StreamId, reason: &str) {
         let Some(key) = self.by_id.remove(&id) else { return };
         self.break_stream(cluster, key, reason);
     }
 
     /// Terminates all streams to a member that has stopped.
-    pub fn disconnect_member(&mut self, cluster: &mut Cluster, member: usize) {
+    pub(crate) fn disconnect_member(&mut self, cluster: &mut Cluster, member: usize) {
         let links = self.streams.values().filter_map(|client_stream| client_stream.link);
         let broken: Vec<StreamId> =
             links.filter(|link| link.member == member).map(|link| link.id).collect();
@@ -424,7 +429,7 @@ impl Streams {
 
     /// Lets all streams catch up after the faults: requests progress, and cancels watches that wait
     /// for revisions that will never exist.
-    pub fn catch_up(&mut self, cluster: &mut Cluster, revision: i64) {
+    pub(crate) fn catch_up(&mut self, cluster: &mut Cluster, revision: i64) {
         let read_delay = cluster.plan.settings.scheduling_delay;
         let mut due = Vec::new();
         for (&(client, stream), client_stream) in &mut self.streams {

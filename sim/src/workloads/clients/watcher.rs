@@ -10,11 +10,11 @@ use crate::base::time::Micros;
 use crate::cluster::record;
 
 /// The watch numbers reserved for each operation; every restart uses one.
-pub const WATCHES_PER_OP: u64 = 10_000;
+pub(crate) const WATCHES_PER_OP: u64 = 10_000;
 
 /// A watch request, with its progress and the responses received so far.
 #[derive(Debug)]
-pub struct Watcher {
+pub(crate) struct Watcher {
     op: u32,
     restarts: u64,
     client: usize,
@@ -47,7 +47,7 @@ struct SentRequest {
 
 /// The state of a watcher after a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WatcherStatus {
+pub(crate) enum WatcherStatus {
     /// Still active.
     Running,
     /// Canceled, and not to be restarted.
@@ -57,7 +57,7 @@ pub enum WatcherStatus {
 }
 
 impl Watcher {
-    pub fn new(client: usize, op: u32, request: WatchCreateRequest) -> Self {
+    pub(crate) fn new(client: usize, op: u32, request: WatchCreateRequest) -> Self {
         let next_revision = (request.start_revision > 0).then_some(request.start_revision);
         Self {
             op,
@@ -72,11 +72,11 @@ impl Watcher {
         }
     }
 
-    pub fn op(&self) -> u32 {
+    pub(crate) fn op(&self) -> u32 {
         self.op
     }
 
-    pub fn id(&self) -> Option<i64> {
+    pub(crate) fn id(&self) -> Option<i64> {
         match self.stage {
             Stage::Created(_, id) => Some(id),
             Stage::New | Stage::Requested(_) => None,
@@ -84,39 +84,39 @@ impl Watcher {
     }
 
     /// Returns whether the client requested a specific watch ID.
-    pub fn chooses_id(&self) -> bool {
+    pub(crate) fn chooses_id(&self) -> bool {
         self.request.watch_id != 0
     }
 
-    pub fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         matches!(self.stage, Stage::New)
     }
 
-    pub fn waits_for_creation(&self) -> bool {
+    pub(crate) fn waits_for_creation(&self) -> bool {
         matches!(self.stage, Stage::Requested(_))
     }
 
-    pub fn is_canceled(&self) -> bool {
+    pub(crate) fn is_canceled(&self) -> bool {
         self.canceled_at.is_some()
     }
 
-    pub fn has_seen(&self, revision: i64) -> bool {
+    pub(crate) fn has_seen(&self, revision: i64) -> bool {
         self.next_revision.is_some_and(|next| next > revision)
     }
 
     /// Returns whether the watch starts after `revision`.
-    pub fn starts_after(&self, revision: i64) -> bool {
+    pub(crate) fn starts_after(&self, revision: i64) -> bool {
         self.request.start_revision > revision
     }
 
     /// Returns whether it requested progress notifications but has received nothing since `since`.
-    pub fn is_progress_overdue(&self, newest: i64, since: Micros) -> bool {
+    pub(crate) fn is_progress_overdue(&self, newest: i64, since: Micros) -> bool {
         let is_due = self.request.progress_notify && !self.is_canceled();
         is_due && !self.starts_after(newest) && self.last_response_at.is_some_and(|at| at < since)
     }
 
     /// Marks the create request as sent, and returns it.
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         now: Micros,
         stream: StreamId,
@@ -129,21 +129,21 @@ impl Watcher {
 
     /// Marks the watcher as canceled and returns its ID, or `None` if it has no ID yet or is
     /// already canceled.
-    pub fn cancel(&mut self, now: Micros) -> Option<i64> {
+    pub(crate) fn cancel(&mut self, now: Micros) -> Option<i64> {
         let id = self.id().filter(|_| self.canceled_at.is_none())?;
         self.canceled_at = Some(now);
         Some(id)
     }
 
     /// Marks the watcher as canceled if its pending create request specifies one of `ids`.
-    pub fn cancel_if_requested_id(&mut self, ids: &[i64], now: Micros) {
+    pub(crate) fn cancel_if_requested_id(&mut self, ids: &[i64], now: Micros) {
         if self.waits_for_creation() && self.chooses_id() && ids.contains(&self.request.watch_id) {
             self.canceled_at.get_or_insert(now);
         }
     }
 
     /// Records a response, and returns the resulting status.
-    pub fn on_response(&mut self, response: &WatchResponse, now: Micros) -> WatcherStatus {
+    pub(crate) fn on_response(&mut self, response: &WatchResponse, now: Micros) -> WatcherStatus {
         self.messages.push(record::watch_message(response, now));
         if response.watch_id >= 0 {
             self.last_response_at = Some(now);
@@ -185,24 +185,24 @@ impl Watcher {
     }
 
     /// Returns a watcher that resumes after the last revision that this one has seen.
-    pub fn resumed(&self) -> Self {
+    pub(crate) fn resumed(&self) -> Self {
         self.restarted_at(self.next_revision.unwrap_or(0))
     }
 
     /// Returns a copy that restarts at revision `start`; 0 watches from now on.
-    pub fn restarted_at(&self, start: i64) -> Self {
+    pub(crate) fn restarted_at(&self, start: i64) -> Self {
         let request = WatchCreateRequest { start_revision: start, ..self.request.clone() };
         Self { restarts: self.restarts + 1, ..Self::new(self.client, self.op, request) }
     }
 
     /// Converts a watcher that the client or the member canceled into its history record.
-    pub fn into_canceled_record(self) -> history::Watch {
+    pub(crate) fn into_canceled_record(self) -> history::Watch {
         let asked = self.canceled_at.map(history::Micros);
         self.into_record(history::WatchEnd::Canceled { asked })
     }
 
     /// Converts the watcher into its history record.
-    pub fn into_record(self, end: history::WatchEnd) -> history::Watch {
+    pub(crate) fn into_record(self, end: history::WatchEnd) -> history::Watch {
         let (Stage::Requested(sent) | Stage::Created(sent, _)) = self.stage else {
             panic!("{self} was never requested")
         };

@@ -13,7 +13,7 @@ use crate::plan::Settings;
 const UNKNOWN_MEMBER: u64 = 99;
 
 /// Picks an invalid membership change or downgrade.
-pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
+pub(crate) fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     let (change, error) = match rng.named("cluster").below(8) {
         0 => {
             return downgrade(

@@ -15,7 +15,7 @@ const PUT_KEYS: usize = KEYS.len() - 1;
 
 /// Generates one put and some deletes, in random order. If `strict`, they avoid the exceptions of
 /// TX-17.
-pub fn draw(rng: KeyedRng, strict: bool) -> Vec<RequestOp> {
+pub(crate) fn draw(rng: KeyedRng, strict: bool) -> Vec<RequestOp> {
     let rng = rng.named("conflict");
     let key = rng.named("key").below(PUT_KEYS as u64) as usize;
     let count = 1 + rng.named("how many").below(6);

@@ -13,12 +13,12 @@ use crate::base::spec::{MAX_REQUEST_BYTES, MAX_TTL};
 use crate::plan::Settings;
 
 /// A key that is never written.
-pub const MISSING_KEY: &str = "nowhere";
+pub(crate) const MISSING_KEY: &str = "nowhere";
 /// A lease that is never granted.
-pub const NO_LEASE: i64 = 0x6e6f_6e65;
+pub(crate) const NO_LEASE: i64 = 0x6e6f_6e65;
 
 /// Picks an invalid KV or lease request.
-pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
+pub(crate) fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     match rng.named("keys").below(3) {
         0 => read(rng),
         1 => put(rng, settings),

@@ -5,7 +5,7 @@
 
 mod cluster;
 mod conflicts;
-pub mod keys;
+pub(crate) mod keys;
 mod txns;
 mod users;
 
@@ -19,10 +19,10 @@ use crate::cluster::router::CallOrigin;
 const INVALID_ONE_IN: u64 = 24;
 
 /// A request and its expected error message.
-pub type InvalidRequest = (Request, &'static str);
+pub(crate) type InvalidRequest = (Request, &'static str);
 
 /// Occasionally sends an invalid request alongside client call `number`.
-pub fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+pub(crate) fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     if cluster.keyed_rng("nonsense").of(u64::from(number)).below(INVALID_ONE_IN) > 0 {
         return;
     }
@@ -32,7 +32,7 @@ pub fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
 }
 
 /// Returns the invalid request that accompanies client call `number`.
-pub fn invalid_request(cluster: &Cluster, number: u32) -> InvalidRequest {
+pub(crate) fn invalid_request(cluster: &Cluster, number: u32) -> InvalidRequest {
     let rng = cluster.keyed_rng("nonsense").of(u64::from(number)).named("what");
     let settings = &cluster.plan.settings;
     match rng.below(10) {

@@ -13,7 +13,7 @@ use crate::base::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
 use crate::plan::Settings;
 
 /// Picks an invalid transaction, sometimes nested in another one.
-pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
+pub(crate) fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     // Where TX-17 applies, the conflicts must avoid its exceptions.
     let strict = settings.feature_levels;
     let (mut txn, error) = if rng.named("txn").below(2) == 0 {
@@ -52,7 +52,7 @@ fn duplicate_key_ops(rng: KeyedRng, strict: bool) -> Vec<RequestOp> {
 }
 
 /// Returns a range end that covers all later keys of a conflict.
-pub const fn last_end(strict: bool) -> &'static str {
+pub(crate) const fn last_end(strict: bool) -> &'static str {
     if strict { "j" } else { "\0" }
 }
 
@@ -120,7 +120,7 @@ fn txn_with(success: Vec<RequestOp>) -> TxnRequest {
     TxnRequest { success, ..TxnRequest::default() }
 }
 
-pub fn nested_op(txn: TxnRequest) -> RequestOp {
+pub(crate) fn nested_op(txn: TxnRequest) -> RequestOp {
     RequestOp { request: Some(Op::RequestTxn(txn)) }
 }
 
@@ -129,12 +129,12 @@ fn compare(key: &'static str) -> Compare {
     Compare { key: key.into(), ..Compare::default() }
 }
 
-pub fn put(key: &'static str) -> RequestOp {
+pub(crate) fn put(key: &'static str) -> RequestOp {
     let put = PutRequest { key: key.into(), value: "1".into(), ..PutRequest::default() };
     RequestOp { request: Some(Op::RequestPut(put)) }
 }
 
-pub fn delete(key: &'static str, range_end: &'static str) -> RequestOp {
+pub(crate) fn delete(key: &'static str, range_end: &'static str) -> RequestOp {
     let (key, range_end) = (key.into(), range_end.into());
     let delete = DeleteRangeRequest { key, range_end, ..DeleteRangeRequest::default() };
     RequestOp { request: Some(Op::RequestDeleteRange(delete)) }

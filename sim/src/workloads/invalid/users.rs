@@ -18,7 +18,7 @@ use crate::plan::Settings;
 const UNKNOWN_NAME: &str = "nobody";
 
 /// Picks an invalid auth request.
-pub fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
+pub(crate) fn draw(rng: KeyedRng, settings: &Settings) -> InvalidRequest {
     let user = UNKNOWN_NAME.to_owned();
     let (change, error) = match rng.named("users").below(10) {
         0 => return (Request::User(user), "etcdserver: user name not found"),

@@ -17,7 +17,12 @@ use crate::cluster::reply::Reply;
 impl LockClients {
     /// Checks that the key deleted at revision `at` does not belong to a lock holder. The holder
     /// may have recreated the key since then.
-    pub fn check_removed(&mut self, cluster: &mut Cluster, lock_key: &QueuePosition, at: i64) {
+    pub(crate) fn check_removed(
+        &mut self,
+        cluster: &mut Cluster,
+        lock_key: &QueuePosition,
+        at: i64,
+    ) {
         let held = self.holder(&lock_key.key);
         if let Some(held) = held.filter(|held| held.token() <= at) {
             let message = format!(
@@ -29,7 +34,7 @@ impl LockClients {
 }
 
 /// Checks that an abandoned call left no key that it was the last to put.
-pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
+pub(crate) fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
     let Steps::Service(work) = &call.steps else { return };
     // A granted lock keeps its key, and a failed call may leave cleanup to lease expiry.
     let Some(lock_key) = work.position().filter(|_| !call.is_granted && !call.has_failed) else {
@@ -49,7 +54,7 @@ pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
 }
 
 /// Returns whether the member is running and has a `key` that satisfies the predicate.
-pub fn has_key(
+pub(crate) fn has_key(
     cluster: &mut Cluster,
     member: usize,
     key: &Bytes,
@@ -64,7 +69,7 @@ pub fn has_key(
 
 /// Returns whether a failure allows a key to remain until its lease expires. Timeouts and leader
 /// changes do not (LO-6).
-pub fn may_leave_key(failure: &Failure) -> bool {
+pub(crate) fn may_leave_key(failure: &Failure) -> bool {
     use Unavailable::{LeaderChanged, NeverProposed, Timeout, TimeoutLeaderLost};
     !matches!(
         failure,
@@ -73,7 +78,7 @@ pub fn may_leave_key(failure: &Failure) -> bool {
 }
 
 /// Returns whether the reply reports a deleted key.
-pub fn deleted_any(reply: &Reply) -> bool {
+pub(crate) fn deleted_any(reply: &Reply) -> bool {
     match reply {
         Reply::DeleteRange(deleted) => deleted.deleted > 0,
         Reply::Txn(txn) => txn.responses.iter().any(|part| {

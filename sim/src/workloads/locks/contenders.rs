@@ -31,14 +31,14 @@ use crate::workloads::client_count;
 
 /// The lock names. They sort before all plan keys, so planned clients never delete them. The first
 /// is a prefix of the second, whose keys sort first.
-pub const NAMES: [&[u8]; 2] = [b"a0", b"a0-"];
+pub(crate) const NAMES: [&[u8]; 2] = [b"a0", b"a0-"];
 /// The first lease ID for lock clients. Each client has a block of IDs.
 const LEASE_ID_BASE: i64 = 500_000;
 const LEASES_PER_CLIENT: i64 = 1000;
 
 /// All lock clients, and the history of the locks they held.
 #[derive(Debug, Default)]
-pub struct LockClients {
+pub(crate) struct LockClients {
     list: Vec<LockClient>,
     pub held: Vec<HeldLock>,
 }
@@ -75,11 +75,11 @@ enum Stage {
 }
 
 /// A client that holds a lock, for messages.
-pub struct Holder<'a>(usize, &'a QueuePosition);
+pub(crate) struct Holder<'a>(usize, &'a QueuePosition);
 
 impl Holder<'_> {
     /// Returns the fencing token: the create revision of the lock's key.
-    pub fn token(&self) -> i64 {
+    pub(crate) fn token(&self) -> i64 {
         self.1.created
     }
 }
@@ -93,7 +93,7 @@ impl fmt::Display for Holder<'_> {
 
 impl LockClients {
     /// Returns the client that believes it holds the lock with this key.
-    pub fn holder(&self, key: &Bytes) -> Option<Holder<'_>> {
+    pub(crate) fn holder(&self, key: &Bytes) -> Option<Holder<'_>> {
         let mut all = self.list.iter().enumerate();
         all.find_map(|(number, client)| {
             let held = client.held.as_ref().filter(|held| held.lock_key.key == *key)?;
@@ -101,7 +101,7 @@ impl LockClients {
         })
     }
 
-    pub fn start(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn start(&mut self, cluster: &mut Cluster) {
         for client in 0..cluster.plan.settings.lock_clients as usize {
             self.list.push(LockClient::default());
             let first = self.lock_rng(cluster, client, "first").below(SECOND);
@@ -117,7 +117,7 @@ impl LockClients {
     }
 
     /// Registers a pending call, and returns its target member and timeout.
-    pub fn prepare_call(
+    pub(crate) fn prepare_call(
         &mut self,
         cluster: &mut Cluster,
         client: usize,
@@ -156,7 +156,12 @@ impl LockClients {
     }
 
     /// Handles the outcome of a call, and schedules the client's next step.
-    pub fn on_outcome(&mut self, cluster: &mut Cluster, client: usize, outcome: LockOutcome) {
+    pub(crate) fn on_outcome(
+        &mut self,
+        cluster: &mut Cluster,
+        client: usize,
+        outcome: LockOutcome,
+    ) {
         let state = &mut self.list[client];
         state.call = None;
         let responded = match &outcome {
@@ -233,7 +238,7 @@ impl LockClients {
 
 impl LockCalls {
     /// Runs a client's next step, unless the fault phase is over.
-    pub fn step_client(&mut self, cluster: &mut Cluster, client: usize) {
+    pub(crate) fn step_client(&mut self, cluster: &mut Cluster, client: usize) {
         if cluster.timeline.phase != Phase::Safety || self.clients.list[client].call.is_some() {
             return;
         }

@@ -53,7 +53,7 @@ const MAX_DISCONNECT_DELAY: Micros = 1500 * MILLI;
 
 /// The lock clients, the election observers, and their open calls.
 #[derive(Debug, Default)]
-pub struct LockCalls {
+pub(crate) struct LockCalls {
     open: BTreeMap<u64, LockCall>,
     by_stream: BTreeMap<StreamId, u64>,
     last_call_id: u64,
@@ -65,7 +65,7 @@ pub struct LockCalls {
 }
 
 #[derive(Debug)]
-pub struct LockCall {
+pub(crate) struct LockCall {
     steps: Steps,
     member: usize,
     /// The waiting client, or `None` once it has stopped waiting.
@@ -88,7 +88,7 @@ pub struct LockCall {
 
 /// The client that makes a call.
 #[derive(Clone, Copy, Debug)]
-pub enum LockCaller {
+pub(crate) enum LockCaller {
     /// A client that acquires locks.
     Contender(usize),
     /// A client that observes an election.
@@ -97,7 +97,7 @@ pub enum LockCaller {
 
 /// A single request, or the state machine of a Lock or Election call.
 #[derive(Debug)]
-pub enum Steps {
+pub(crate) enum Steps {
     /// A single KV or lease request.
     Plain(Request),
     Service(Box<LockTask>),
@@ -105,7 +105,7 @@ pub enum Steps {
 
 /// The result of a call, as its client sees it.
 #[derive(Debug)]
-pub enum LockOutcome {
+pub(crate) enum LockOutcome {
     /// The reply to a plain request.
     Plain(Box<Reply>),
     /// The lock was acquired.
@@ -118,12 +118,12 @@ pub enum LockOutcome {
 
 impl LockCalls {
     /// Returns whether only observers have open calls.
-    pub fn are_idle(&self) -> bool {
+    pub(crate) fn are_idle(&self) -> bool {
         self.open.values().all(|call| call.observes)
     }
 
     /// Starts a plain request, and returns its operation number.
-    pub fn begin_plain(
+    pub(crate) fn begin_plain(
         &mut self,
         cluster: &mut Cluster,
         client: LockCaller,
@@ -136,7 +136,7 @@ impl LockCalls {
     }
 
     /// Starts a call to the Lock or Election service.
-    pub fn begin_service_call(
+    pub(crate) fn begin_service_call(
         &mut self,
         cluster: &mut Cluster,
         client: LockCaller,
@@ -190,21 +190,21 @@ impl LockCalls {
 
     /// Returns whether an observer should keep waiting for the final leader. A new call would hide
     /// any update that this one missed.
-    pub fn awaits_final_leader(&self, cluster: &Cluster, id: u64) -> bool {
+    pub(crate) fn awaits_final_leader(&self, cluster: &Cluster, id: u64) -> bool {
         let client = self.open.get(&id).and_then(|call| call.client);
         let Some(LockCaller::Observer(observer)) = client else { return false };
         cluster.timeline.phase != Phase::Safety && self.observers.has_put(observer)
     }
 
     /// Handles a client timeout. The member notices the disconnect later.
-    pub fn on_timeout(&mut self, cluster: &mut Cluster, id: u64) {
+    pub(crate) fn on_timeout(&mut self, cluster: &mut Cluster, id: u64) {
         self.abandon_call(cluster, id)
             .into_iter()
             .for_each(|client| self.notify_caller(cluster, client, LockOutcome::Failed));
     }
 
     /// Starts a call and abandons it immediately.
-    pub fn begin_and_abandon(
+    pub(crate) fn begin_and_abandon(
         &mut self,
         cluster: &mut Cluster,
         client: LockCaller,
@@ -232,7 +232,7 @@ impl LockCalls {
     }
 
     /// Cancels a call when the member notices that its client has disconnected.
-    pub fn on_disconnect(&mut self, cluster: &mut Cluster, id: u64) {
+    pub(crate) fn on_disconnect(&mut self, cluster: &mut Cluster, id: u64) {
         if let Some(call) = self.open.get_mut(&id)
             && let Steps::Service(work) = &mut call.steps
         {
@@ -330,7 +330,7 @@ impl LockCalls {
     }
 
     /// Handles the member's admission of a request. Returns whether it should still be executed.
-    pub fn on_admitted(&mut self, cluster: &mut Cluster, id: u64) -> bool {
+    pub(crate) fn on_admitted(&mut self, cluster: &mut Cluster, id: u64) -> bool {
         let Some(call) = self.open.get_mut(&id) else { return true };
         let Steps::Service(work) = &mut call.steps else { return true };
         match work.next() {
@@ -352,7 +352,7 @@ impl LockCalls {
     }
 
     /// Handles the response to a call's pending request.
-    pub fn on_call_result(&mut self, cluster: &mut Cluster, id: u64, result: CallResult) {
+    pub(crate) fn on_call_result(&mut self, cluster: &mut Cluster, id: u64, result: CallResult) {
         let now = cluster.now;
         let Some(call) = self.open.get_mut(&id) else { return };
         let Some(pending) = call.pending.take() else { return };
@@ -418,7 +418,7 @@ impl LockCalls {
     }
 
     /// Handles a watch response. Returns whether the stream belongs to a lock call.
-    pub fn on_watch_response(
+    pub(crate) fn on_watch_response(
         &mut self,
         cluster: &mut Cluster,
         stream: StreamId,
@@ -448,7 +448,7 @@ impl LockCalls {
     }
 
     /// Handles the termination of a watch stream. Returns whether it belonged to a lock call.
-    pub fn on_watch_end(
+    pub(crate) fn on_watch_end(
         &mut self,
         cluster: &mut Cluster,
         stream: StreamId,
@@ -468,7 +468,7 @@ impl LockCalls {
     }
 
     /// Fails all calls on a member that has stopped.
-    pub fn disconnect_member(&mut self, cluster: &mut Cluster, member: usize) {
+    pub(crate) fn disconnect_member(&mut self, cluster: &mut Cluster, member: usize) {
         let calls = self.open.iter().filter(|(_, call)| call.member == member);
         let lost: Vec<u64> = calls.map(|(id, _)| *id).collect();
         lost.into_iter().for_each(|id| self.fail_call(cluster, id, "connection lost"));

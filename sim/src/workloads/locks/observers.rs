@@ -37,7 +37,7 @@ const FINAL_KEY_PREFIX: &str = "/last-";
 
 /// All election observers, and the leaders that they observed.
 #[derive(Debug, Default)]
-pub struct ElectionObservers {
+pub(crate) struct ElectionObservers {
     list: Vec<Observer>,
     observations: Vec<Observation>,
 }
@@ -65,18 +65,18 @@ struct Observation {
 
 impl ElectionObservers {
     /// Whether an observer has put its key.
-    pub fn has_put(&self, observer: usize) -> bool {
+    pub(crate) fn has_put(&self, observer: usize) -> bool {
         self.list[observer].has_put
     }
 
     /// Returns whether every observer has learned the final leader.
-    pub fn all_know_final_leader(&self) -> bool {
+    pub(crate) fn all_know_final_leader(&self) -> bool {
         self.list.iter().all(|observer| observer.knows_final_leader)
     }
 
     /// Checks that each reported leader did lead, with that value, at or before the response's
     /// revision.
-    pub fn check(&self, history: &AppliedHistory) -> Check {
+    pub(crate) fn check(&self, history: &AppliedHistory) -> Check {
         for name in NAMES {
             let leaders =
                 if self.observations.is_empty() { Vec::new() } else { leaders(name, history) };
@@ -99,7 +99,7 @@ impl ElectionObservers {
         Ok(())
     }
 
-    pub fn start(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn start(&mut self, cluster: &mut Cluster) {
         for observer in 0..cluster.plan.settings.election_observers as usize {
             self.list.push(Observer::default());
             let first = cluster.keyed_rng("first observation").of(observer as u64).below(SECOND);
@@ -109,7 +109,7 @@ impl ElectionObservers {
 
     /// Registers a pending call, and returns its target member and timeout. Any machine can be the
     /// target, because all initial members may have been removed.
-    pub fn prepare_call(
+    pub(crate) fn prepare_call(
         &mut self,
         cluster: &mut Cluster,
         observer: usize,
@@ -124,7 +124,12 @@ impl ElectionObservers {
     }
 
     /// Handles the outcome of a call, and schedules the next one.
-    pub fn on_outcome(&mut self, cluster: &mut Cluster, observer: usize, outcome: &LockOutcome) {
+    pub(crate) fn on_outcome(
+        &mut self,
+        cluster: &mut Cluster,
+        observer: usize,
+        outcome: &LockOutcome,
+    ) {
         let state = &mut self.list[observer];
         state.call = None;
         state.has_put |=
@@ -138,7 +143,7 @@ impl ElectionObservers {
 
 impl LockCalls {
     /// Starts an observer's next call.
-    pub fn observe_election(&mut self, cluster: &mut Cluster, observer: usize) {
+    pub(crate) fn observe_election(&mut self, cluster: &mut Cluster, observer: usize) {
         let state = &mut self.observers.list[observer];
         if state.call.is_some() || state.knows_final_leader {
             return;
@@ -167,7 +172,7 @@ impl LockCalls {
     }
 
     /// Records and checks a leader that was reported to an observer.
-    pub fn on_leader_response(
+    pub(crate) fn on_leader_response(
         &mut self,
         cluster: &mut Cluster,
         observer: usize,

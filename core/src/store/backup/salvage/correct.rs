@@ -13,7 +13,6 @@ use crate::store::{Damage, position_key};
 
 /// A byte that may be corrupt.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Correction {
     /// The number of its file.
     pub file: u32,

@@ -22,7 +22,6 @@ use crate::wal::Extracted;
 
 /// What the driver has found in the backend's files.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Inventory {
     /// The rows, in any order. A batch contributes only its last version of a key.
     pub rows: Vec<RowVersion>,
@@ -56,7 +55,6 @@ pub(super) struct Location {
 
 /// A range of row keys in which versions may be missing.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Hole {
     /// The file and offset, for messages.
     pub place: String,
@@ -124,7 +122,7 @@ impl RowVersion {
 }
 
 impl Location {
-    pub fn read(&self, key: &[u8], files: &dyn Files) -> Result<Bytes, Damage> {
+    pub(crate) fn read(&self, key: &[u8], files: &dyn Files) -> Result<Bytes, Damage> {
         let value = files.read(self.file, self.offset, self.len as usize)?;
         if hash_of(key, &value) != self.hash {
             return Err(Damage::table("a file changed while it was being read".into()));

@@ -46,20 +46,17 @@ pub trait Files: fmt::Debug + Send + Sync {
 
 /// The result of [`salvage`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Salvaged {
     /// Suitable only for a backup. It reads its values from the files.
     pub store: Store,
     /// What is missing or uncertain. Contains no values or secrets.
     pub losses: Vec<String>,
     /// Whether clients may have seen a higher revision than the store's.
-    #[doc(hidden)]
     pub is_revision_unknown: bool,
 }
 
 /// Why no store was salvaged.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Error {
     /// The users, roles or auth state may be incomplete or outdated, for this reason.
     Auth(String),

@@ -57,12 +57,12 @@ pub(super) struct State {
 impl State {
     /// Discards the auth data as untrustworthy. Later entries then apply without authorization,
     /// which they passed before their proposal.
-    pub fn doubt_auth(&mut self, reason: String) {
+    pub(crate) fn doubt_auth(&mut self, reason: String) {
         self.auth_doubt.get_or_insert(reason);
         remove_auth(&mut self.store);
     }
 
-    pub fn replay(&mut self, log: &Extracted) -> Result<(), Damage> {
+    pub(crate) fn replay(&mut self, log: &Extracted) -> Result<(), Damage> {
         let applied = self.store.applied;
         if log.replaceable > applied.index {
             let entries = span(&(applied.index.0 + 1, log.replaceable.0));
@@ -181,7 +181,7 @@ impl State {
         }
     }
 
-    pub fn finish(self) -> Salvaged {
+    pub(crate) fn finish(self) -> Salvaged {
         let Self { mut store, mut losses, mut replaced_leases, .. } = self;
         if !self.gaps.is_empty() {
             losses.push(format!("WAL entry {} is missing", list(self.gaps.iter().map(span))));

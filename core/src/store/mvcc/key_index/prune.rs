@@ -14,7 +14,7 @@ use crate::store::mvcc::page::Page;
 
 impl KeyIndex {
     /// Removes the oldest changes of a key, and the key if none is left.
-    pub fn forget(&mut self, key: &[u8], oldest: usize) {
+    pub(crate) fn forget(&mut self, key: &[u8], oldest: usize) {
         self.root.forget(key, oldest);
         while let Content::Inner(page) = &mut self.root.content {
             if page.items().len() > 1 {

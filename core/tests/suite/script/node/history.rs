@@ -24,7 +24,7 @@ use crate::script::{Words, number};
 
 impl Node {
     /// Runs a transaction, compaction or history command.
-    pub fn run_history(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
+    pub(crate) fn run_history(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
         match verb {
             "txn" => {
                 let txn = txn(words)?;
@@ -85,7 +85,7 @@ impl Node {
     }
 
     /// Releases the responses that waited for a physical compaction to be durable.
-    pub fn on_compaction_durable(&mut self) {
+    pub(crate) fn on_compaction_durable(&mut self) {
         self.deferred_responses.synced(self.store.removed());
         let due = self.deferred_responses.release();
         self.respond(due);
@@ -197,14 +197,14 @@ fn operation(word: &str, words: &mut Words<'_>) -> Result<RequestOp, String> {
 }
 
 /// Parses `key` or `key@revision`.
-pub fn range(word: &str) -> Result<RangeRequest, String> {
+pub(crate) fn range(word: &str) -> Result<RangeRequest, String> {
     let (key, revision) = word.split_once('@').unwrap_or((word, "0"));
     let (key, revision) = (key.to_owned().into(), number(revision)?);
     Ok(RangeRequest { key, revision, ..Default::default() })
 }
 
 /// Formats a transaction response. `@` precedes the revision of each inner header.
-pub fn format_txn(txn: &TxnResponse) -> String {
+pub(crate) fn format_txn(txn: &TxnResponse) -> String {
     let at = |header: &Option<ResponseHeader>| header.as_ref().map_or(0, |header| header.revision);
     let done = txn.responses.iter().map(|response| match &response.response {
         Some(OpResponse::ResponsePut(done)) => format!("put @{}", at(&done.header)),

@@ -12,7 +12,7 @@ use crate::script::{Words, number};
 
 impl Node {
     /// Runs a lease command.
-    pub fn run_lease(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
+    pub(crate) fn run_lease(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
         match verb {
             "grant" | "revoke" | "hold-with" | "renew" | "ttl" => {
                 let mut requests = Vec::new();
@@ -58,7 +58,7 @@ impl Node {
     }
 
     /// Formats the response to a keep-alive or TTL request.
-    pub fn format_lease_response(
+    pub(crate) fn format_lease_response(
         &self,
         id: RequestId,
         ttl_lease: &[u8],

@@ -23,7 +23,7 @@ const VALUE_BYTES: usize = 512;
 const MAX_DURATION: Duration = Duration::from_secs(3000);
 
 /// `check datascale`
-pub async fn check(
+pub(crate) async fn check(
     flags: &Flags,
     settings: &Settings,
     printer: &mut Printer<impl Write>,

@@ -27,7 +27,7 @@ use crate::bench::load::{Outcome, PROGRESS_INTERVAL, Tally};
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The parameters of the workload.
-pub struct Load {
+pub(crate) struct Load {
     /// The key prefix.
     pub prefix: String,
     /// The key size in bytes, excluding the prefix.
@@ -76,7 +76,7 @@ struct RunState {
 
 impl Load {
     /// Runs the workload. Periodically calls `show` with the number of completed requests.
-    pub async fn run(self, client: &Client, show: impl Fn(u64)) -> Result<Outcome, Failure> {
+    pub(crate) async fn run(self, client: &Client, show: impl Fn(u64)) -> Result<Outcome, Failure> {
         let channels = client.connections(self.clients).await?;
         let start = Instant::now();
         let pace = Pace {

@@ -12,13 +12,13 @@ use super::REQUEST_TIMEOUT;
 use crate::ctl::settings::Settings;
 
 /// The name of the metric.
-pub const METRIC: &str = "process_resident_memory_bytes";
+pub(crate) const METRIC: &str = "process_resident_memory_bytes";
 
 /// Far more than any real metrics response.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// Returns an endpoint's resident memory in bytes.
-pub async fn resident_bytes(endpoint: &str, settings: &Settings) -> Result<f64, String> {
+pub(crate) async fn resident_bytes(endpoint: &str, settings: &Settings) -> Result<f64, String> {
     let metrics = tokio::time::timeout(REQUEST_TIMEOUT, fetch(endpoint, settings)).await;
     let metrics =
         metrics.map_err(|_| format!("fetch error: no response within {REQUEST_TIMEOUT:?}"))?;

@@ -7,10 +7,10 @@
 //! Difference from etcd: an empty prefix is rejected, because the cleanup would delete every key in
 //! the cluster.
 
-pub mod datascale;
+pub(crate) mod datascale;
 mod load;
 mod memory;
-pub mod perf;
+pub(crate) mod perf;
 
 use std::io::Write;
 use std::time::Duration;
@@ -37,7 +37,7 @@ const LOADS: [[&str; 2]; 4] = [["s", "small"], ["m", "medium"], ["l", "large"], 
 
 /// The flags of both checks. Each has its own default prefix.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Compact the history after the check
     #[arg(long)]
     auto_compact: bool,

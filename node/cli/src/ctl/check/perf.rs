@@ -24,7 +24,7 @@ const MAX_LATENCY_SECONDS: f64 = 0.5;
 const MAX_STDDEV_SECONDS: f64 = 0.1;
 
 /// `check perf`
-pub async fn check(
+pub(crate) async fn check(
     flags: &Flags,
     settings: &Settings,
     printer: &mut Printer<impl Write>,

@@ -15,14 +15,14 @@ use quorate_core::store::alarm_name;
 
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 
-pub fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     response.prev_kv.iter().for_each(|kv| fields.key_value("Prev", kv));
     fields.finish()
 }
 
-pub fn get(response: &RangeResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn get(response: &RangeResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     response.kvs.iter().for_each(|kv| fields.key_value("", kv));
@@ -31,7 +31,7 @@ pub fn get(response: &RangeResponse, hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn del(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn del(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     fields.line("Deleted", response.deleted);
@@ -39,7 +39,7 @@ pub fn del(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     fields.line("Succeeded", response.succeeded);
@@ -56,7 +56,7 @@ pub fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
     text
 }
 
-pub fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     for event in &response.events {
@@ -67,7 +67,7 @@ pub fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn lease_grant(response: &LeaseGrantResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn lease_grant(response: &LeaseGrantResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     fields.lease("ID", response.id);
@@ -75,7 +75,7 @@ pub fn lease_grant(response: &LeaseGrantResponse, hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn lease_time_to_live(response: &LeaseTimeToLiveResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     fields.lease("ID", response.id);
@@ -85,14 +85,14 @@ pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse, hex: bool) -> Vec<
     fields.finish()
 }
 
-pub fn lease_list(response: &LeaseLeasesResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn lease_list(response: &LeaseLeasesResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     response.leases.iter().for_each(|lease| fields.lease("ID", lease.id));
     fields.finish()
 }
 
-pub fn lease_keep_alive(response: &LeaseKeepAliveResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn lease_keep_alive(response: &LeaseKeepAliveResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     fields.lease("ID", response.id);
@@ -100,7 +100,7 @@ pub fn lease_keep_alive(response: &LeaseKeepAliveResponse, hex: bool) -> Vec<u8>
     fields.finish()
 }
 
-pub fn alarms(response: &AlarmResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn alarms(response: &AlarmResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     for alarm in &response.alarms {
@@ -111,7 +111,7 @@ pub fn alarms(response: &AlarmResponse, hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     for member in &response.members {
@@ -125,7 +125,7 @@ pub fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn endpoint_status(list: &[EndpointStatus], hex: bool) -> Vec<u8> {
+pub(crate) fn endpoint_status(list: &[EndpointStatus], hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     for EndpointStatus { endpoint, status } in list {
         fields.header(status.header.as_ref());
@@ -149,7 +149,7 @@ pub fn endpoint_status(list: &[EndpointStatus], hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
+pub(crate) fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     let mut fields = FieldWriter::new(false);
     for EndpointHealth { endpoint, took, error } in list {
         fields.quoted("Endpoint", endpoint);
@@ -161,7 +161,7 @@ pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn endpoint_hash_kv(list: &[EndpointHash], hex: bool) -> Vec<u8> {
+pub(crate) fn endpoint_hash_kv(list: &[EndpointHash], hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     for EndpointHash { endpoint, hash } in list {
         fields.header(hash.header.as_ref());
@@ -174,13 +174,13 @@ pub fn endpoint_hash_kv(list: &[EndpointHash], hex: bool) -> Vec<u8> {
 }
 
 /// Formats a response that has only a header.
-pub fn header_only(header: Option<&ResponseHeader>, hex: bool) -> Vec<u8> {
+pub(crate) fn header_only(header: Option<&ResponseHeader>, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(header);
     fields.finish()
 }
 
-pub fn role_get(response: &AuthRoleGetResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn role_get(response: &AuthRoleGetResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     for permission in &response.perm {
@@ -194,7 +194,7 @@ pub fn role_get(response: &AuthRoleGetResponse, hex: bool) -> Vec<u8> {
     fields.finish()
 }
 
-pub fn role_list(response: &AuthRoleListResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn role_list(response: &AuthRoleListResponse, hex: bool) -> Vec<u8> {
     let mut fields = FieldWriter::new(hex);
     fields.header(response.header.as_ref());
     let roles: String =

@@ -19,25 +19,25 @@ use quorate_core::api::mvccpb::{Event, KeyValue};
 
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 
-pub fn put(response: &PutResponse) -> Vec<u8> {
+pub(crate) fn put(response: &PutResponse) -> Vec<u8> {
     put_object(response).line()
 }
 
-pub fn get(response: &RangeResponse) -> Vec<u8> {
+pub(crate) fn get(response: &RangeResponse) -> Vec<u8> {
     range_object(response).line()
 }
 
-pub fn del(response: &DeleteRangeResponse) -> Vec<u8> {
+pub(crate) fn del(response: &DeleteRangeResponse) -> Vec<u8> {
     delete_object(response).line()
 }
 
-pub fn txn(response: &TxnResponse) -> Vec<u8> {
+pub(crate) fn txn(response: &TxnResponse) -> Vec<u8> {
     txn_object(response).line()
 }
 
 /// Formats a watch response. A cancellation that the client generated (`Watchers::cancel`) has
 /// neither a header nor a list of events.
-pub fn watch(response: &WatchResponse) -> Vec<u8> {
+pub(crate) fn watch(response: &WatchResponse) -> Vec<u8> {
     let mut object = Object::new();
     object.raw("Header", &response.header.as_ref().map_or(Object::new(), header).finish());
     let events: Vec<_> = response.events.iter().map(|it| event(it).finish()).collect();
@@ -49,7 +49,7 @@ pub fn watch(response: &WatchResponse) -> Vec<u8> {
     object.line()
 }
 
-pub fn lease_grant(response: &LeaseGrantResponse) -> Vec<u8> {
+pub(crate) fn lease_grant(response: &LeaseGrantResponse) -> Vec<u8> {
     let mut object = response.header.as_ref().map_or(Object::new(), header);
     object.raw("ID", &response.id.to_string());
     object.raw("TTL", &response.ttl.to_string());
@@ -57,7 +57,7 @@ pub fn lease_grant(response: &LeaseGrantResponse) -> Vec<u8> {
     object.line()
 }
 
-pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse) -> Vec<u8> {
+pub(crate) fn lease_time_to_live(response: &LeaseTimeToLiveResponse) -> Vec<u8> {
     let mut object = response.header.as_ref().map_or(Object::new(), header);
     object.raw("id", &response.id.to_string());
     object.raw("ttl", &response.ttl.to_string());
@@ -68,14 +68,14 @@ pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse) -> Vec<u8> {
     object.line()
 }
 
-pub fn lease_list(response: &LeaseLeasesResponse) -> Vec<u8> {
+pub(crate) fn lease_list(response: &LeaseLeasesResponse) -> Vec<u8> {
     let mut object = response.header.as_ref().map_or(Object::new(), header);
     let leases: Vec<_> = response.leases.iter().map(|it| format!("{{\"id\":{}}}", it.id)).collect();
     object.raw("leases", &format!("[{}]", leases.join(",")));
     object.line()
 }
 
-pub fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
+pub(crate) fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
     let mut object = response.header.as_ref().map_or(Object::new(), header);
     object.raw("ID", &response.id.to_string());
     object.raw("TTL", &response.ttl.to_string());
@@ -83,18 +83,18 @@ pub fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
 }
 
 /// Formats a response that has only a header.
-pub fn header_only(response: Option<&ResponseHeader>) -> Vec<u8> {
+pub(crate) fn header_only(response: Option<&ResponseHeader>) -> Vec<u8> {
     with_header(response).line()
 }
 
-pub fn member_add(added: Option<&Member>, response: &MemberListResponse) -> Vec<u8> {
+pub(crate) fn member_add(added: Option<&Member>, response: &MemberListResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.some("member", added.map(|added| member(added, false)));
     object.list("members", response.members.iter().map(|it| member(it, false)));
     object.line()
 }
 
-pub fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
     let mut object = Object::new();
     let form = if hex { hex_header } else { header };
     object.some("header", response.header.as_ref().map(form));
@@ -102,7 +102,7 @@ pub fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
     object.line()
 }
 
-pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
+pub(crate) fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
     array_line(list.iter().map(|entry| {
         let mut object = Object::new();
         object.raw("Endpoint", &text(&entry.endpoint));
@@ -111,7 +111,7 @@ pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
     }))
 }
 
-pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
+pub(crate) fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     array_line(list.iter().map(|entry| {
         let mut object = Object::new();
         object.raw("endpoint", &text(&entry.endpoint));
@@ -122,7 +122,7 @@ pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     }))
 }
 
-pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
+pub(crate) fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
     array_line(list.iter().map(|entry| {
         let mut object = Object::new();
         object.raw("Endpoint", &text(&entry.endpoint));
@@ -131,38 +131,38 @@ pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
     }))
 }
 
-pub fn user_get(response: &AuthUserGetResponse) -> Vec<u8> {
+pub(crate) fn user_get(response: &AuthUserGetResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.texts("roles", &response.roles);
     object.line()
 }
 
-pub fn user_list(response: &AuthUserListResponse) -> Vec<u8> {
+pub(crate) fn user_list(response: &AuthUserListResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.texts("users", &response.users);
     object.line()
 }
 
-pub fn role_get(response: &AuthRoleGetResponse) -> Vec<u8> {
+pub(crate) fn role_get(response: &AuthRoleGetResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.list("perm", response.perm.iter().map(permission));
     object.line()
 }
 
-pub fn role_list(response: &AuthRoleListResponse) -> Vec<u8> {
+pub(crate) fn role_list(response: &AuthRoleListResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.texts("roles", &response.roles);
     object.line()
 }
 
-pub fn auth_status(response: &AuthStatusResponse) -> Vec<u8> {
+pub(crate) fn auth_status(response: &AuthStatusResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.flag("enabled", response.enabled);
     object.number("authRevision", response.auth_revision);
     object.line()
 }
 
-pub fn alarms(response: &AlarmResponse) -> Vec<u8> {
+pub(crate) fn alarms(response: &AlarmResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.list(
         "alarms",
@@ -177,7 +177,7 @@ pub fn alarms(response: &AlarmResponse) -> Vec<u8> {
 }
 
 /// Formats the response to a `downgrade` command.
-pub fn downgraded(response: &DowngradeResponse) -> Vec<u8> {
+pub(crate) fn downgraded(response: &DowngradeResponse) -> Vec<u8> {
     let mut object = with_header(response.header.as_ref());
     object.text("version", &response.version);
     object.line()

@@ -6,7 +6,7 @@
 mod fields;
 mod json;
 mod simple;
-pub mod table;
+pub(crate) mod table;
 mod usage;
 
 use std::io::{ErrorKind, Write};
@@ -27,7 +27,7 @@ use super::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 use crate::output::Format;
 
 /// Writes responses in one format.
-pub struct Printer<W> {
+pub(crate) struct Printer<W> {
     format: Format,
     hex: bool,
     out: W,
@@ -35,12 +35,12 @@ pub struct Printer<W> {
 
 impl<W: Write> Printer<W> {
     /// Creates a printer that writes to `out`.
-    pub fn new(format: Format, hex: bool, out: W) -> Self {
+    pub(crate) fn new(format: Format, hex: bool, out: W) -> Self {
         Self { format, hex, out }
     }
 
     /// Prints the response to `put`.
-    pub fn put(&mut self, response: &PutResponse) -> Result<(), Failure> {
+    pub(crate) fn put(&mut self, response: &PutResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::put(response, self.hex),
             Format::Json => json::put(response),
@@ -52,7 +52,11 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the response to `get`.
-    pub fn get(&mut self, response: &RangeResponse, value_only: bool) -> Result<(), Failure> {
+    pub(crate) fn get(
+        &mut self,
+        response: &RangeResponse,
+        value_only: bool,
+    ) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::get(response, self.hex, value_only),
             Format::Json => json::get(response),
@@ -64,7 +68,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the response to `del`.
-    pub fn del(&mut self, response: &DeleteRangeResponse) -> Result<(), Failure> {
+    pub(crate) fn del(&mut self, response: &DeleteRangeResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::del(response, self.hex),
             Format::Json => json::del(response),
@@ -76,7 +80,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the response to `txn`.
-    pub fn txn(&mut self, response: &TxnResponse) -> Result<(), Failure> {
+    pub(crate) fn txn(&mut self, response: &TxnResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::txn(response, self.hex),
             Format::Json => json::txn(response),
@@ -88,7 +92,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a watch response. A progress notification adds the same line in every format.
-    pub fn watch(&mut self, response: &WatchResponse) -> Result<(), Failure> {
+    pub(crate) fn watch(&mut self, response: &WatchResponse) -> Result<(), Failure> {
         let revision = response.header.map_or(0, |header| header.revision);
         if response.events.is_empty() && !response.canceled {
             self.line(&format!("progress notify: {revision}"))?;
@@ -110,7 +114,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a granted lease.
-    pub fn lease_grant(&mut self, response: &LeaseGrantResponse) -> Result<(), Failure> {
+    pub(crate) fn lease_grant(&mut self, response: &LeaseGrantResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_grant(response),
             Format::Json => json::lease_grant(response),
@@ -122,7 +126,11 @@ impl<W: Write> Printer<W> {
     }
 
     /// Confirms that a lease was revoked.
-    pub fn lease_revoke(&mut self, id: i64, response: &LeaseRevokeResponse) -> Result<(), Failure> {
+    pub(crate) fn lease_revoke(
+        &mut self,
+        id: i64,
+        response: &LeaseRevokeResponse,
+    ) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_revoke(id),
             Format::Json => json::header_only(response.header.as_ref()),
@@ -137,7 +145,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a lease's remaining TTL.
-    pub fn lease_time_to_live(
+    pub(crate) fn lease_time_to_live(
         &mut self,
         response: &LeaseTimeToLiveResponse,
         with_keys: bool,
@@ -153,7 +161,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the active leases.
-    pub fn lease_list(&mut self, response: &LeaseLeasesResponse) -> Result<(), Failure> {
+    pub(crate) fn lease_list(&mut self, response: &LeaseLeasesResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_list(response),
             Format::Json => json::lease_list(response),
@@ -165,7 +173,10 @@ impl<W: Write> Printer<W> {
     }
 
     /// Confirms that a lease was renewed.
-    pub fn lease_keep_alive(&mut self, response: &LeaseKeepAliveResponse) -> Result<(), Failure> {
+    pub(crate) fn lease_keep_alive(
+        &mut self,
+        response: &LeaseKeepAliveResponse,
+    ) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_keep_alive(response),
             Format::Json => json::lease_keep_alive(response),
@@ -177,7 +188,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Reports that a lease expired or was revoked, in the simple format only.
-    pub fn lease_gone(&mut self, id: i64) -> Result<(), Failure> {
+    pub(crate) fn lease_gone(&mut self, id: i64) -> Result<(), Failure> {
         match self.format {
             Format::Simple => {
                 self.line(&format!("lease {} expired or revoked.", go::padded_hex(id)))
@@ -187,7 +198,11 @@ impl<W: Write> Printer<W> {
     }
 
     /// Confirms that a downgrade was validated, enabled or canceled.
-    pub fn downgrade(&mut self, action: &str, response: &DowngradeResponse) -> Result<(), Failure> {
+    pub(crate) fn downgrade(
+        &mut self,
+        action: &str,
+        response: &DowngradeResponse,
+    ) -> Result<(), Failure> {
         let version = &response.version;
         match self.format {
             Format::Simple => {
@@ -200,7 +215,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Confirms a leadership transfer.
-    pub fn move_leader(
+    pub(crate) fn move_leader(
         &mut self,
         from: u64,
         to: u64,
@@ -216,7 +231,7 @@ impl<W: Write> Printer<W> {
 
     /// Prints a new member and its startup settings. If the command used the syntax of etcdctl v2,
     /// so does the output.
-    pub fn member_add(
+    pub(crate) fn member_add(
         &mut self,
         name: &str,
         is_v2_syntax: bool,
@@ -233,7 +248,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Confirms that a member was removed, updated or promoted.
-    pub fn member_changed(
+    pub(crate) fn member_changed(
         &mut self,
         action: &str,
         id: u64,
@@ -257,7 +272,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the member list.
-    pub fn member_list(&mut self, response: &MemberListResponse) -> Result<(), Failure> {
+    pub(crate) fn member_list(&mut self, response: &MemberListResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::member_list(response),
             Format::Json => json::member_list(response, self.hex),
@@ -269,7 +284,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the status of each endpoint.
-    pub fn endpoint_status(&mut self, list: &[EndpointStatus]) -> Result<(), Failure> {
+    pub(crate) fn endpoint_status(&mut self, list: &[EndpointStatus]) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::endpoint_status(list),
             Format::Json => json::endpoint_status(list),
@@ -281,7 +296,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the health of each endpoint. The simple format omits unhealthy ones.
-    pub fn endpoint_health(&mut self, list: &[EndpointHealth]) -> Result<(), Failure> {
+    pub(crate) fn endpoint_health(&mut self, list: &[EndpointHealth]) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::endpoint_health(list),
             Format::Json => json::endpoint_health(list),
@@ -293,7 +308,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the key-value hash of each endpoint.
-    pub fn endpoint_hash_kv(&mut self, list: &[EndpointHash]) -> Result<(), Failure> {
+    pub(crate) fn endpoint_hash_kv(&mut self, list: &[EndpointHash]) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::endpoint_hash_kv(list),
             Format::Json => json::endpoint_hash_kv(list),
@@ -306,7 +321,7 @@ impl<W: Write> Printer<W> {
 
     /// Confirms a change to users or roles. The simple format prints `line`, and the others the
     /// header.
-    pub fn auth_changed(
+    pub(crate) fn auth_changed(
         &mut self,
         line: &[u8],
         header: Option<&ResponseHeader>,
@@ -323,7 +338,11 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a user's roles.
-    pub fn user_get(&mut self, name: &str, response: &AuthUserGetResponse) -> Result<(), Failure> {
+    pub(crate) fn user_get(
+        &mut self,
+        name: &str,
+        response: &AuthUserGetResponse,
+    ) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::user_get(name, response),
             Format::Json => json::user_get(response),
@@ -334,7 +353,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the names of all users.
-    pub fn user_list(&mut self, response: &AuthUserListResponse) -> Result<(), Failure> {
+    pub(crate) fn user_list(&mut self, response: &AuthUserListResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::names(&response.users),
             Format::Json => json::user_list(response),
@@ -345,7 +364,11 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a role's permissions.
-    pub fn role_get(&mut self, name: &str, response: &AuthRoleGetResponse) -> Result<(), Failure> {
+    pub(crate) fn role_get(
+        &mut self,
+        name: &str,
+        response: &AuthRoleGetResponse,
+    ) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::role_get(name, response),
             Format::Json => json::role_get(response),
@@ -357,7 +380,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the names of all roles.
-    pub fn role_list(&mut self, response: &AuthRoleListResponse) -> Result<(), Failure> {
+    pub(crate) fn role_list(&mut self, response: &AuthRoleListResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::names(&response.roles),
             Format::Json => json::role_list(response),
@@ -369,7 +392,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints whether authentication is enabled.
-    pub fn auth_status(&mut self, response: &AuthStatusResponse) -> Result<(), Failure> {
+    pub(crate) fn auth_status(&mut self, response: &AuthStatusResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::auth_status(response),
             Format::Json => json::auth_status(response),
@@ -380,7 +403,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints active or disarmed alarms.
-    pub fn alarms(&mut self, response: &AlarmResponse) -> Result<(), Failure> {
+    pub(crate) fn alarms(&mut self, response: &AlarmResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::alarms(response),
             Format::Json => json::alarms(response),
@@ -392,7 +415,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the space that the keys with `prefix` use.
-    pub fn usage(&mut self, prefix: &[u8], response: &UsageResponse) -> Result<(), Failure> {
+    pub(crate) fn usage(&mut self, prefix: &[u8], response: &UsageResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => usage::simple(prefix, response, self.hex),
             Format::Table => usage::table(prefix, response, self.hex),
@@ -404,7 +427,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a line that is the same in every format.
-    pub fn line(&mut self, line: &str) -> Result<(), Failure> {
+    pub(crate) fn line(&mut self, line: &str) -> Result<(), Failure> {
         self.write(format!("{line}\n").as_bytes())
     }
 

@@ -16,13 +16,13 @@ use quorate_core::store::alarm_name;
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 use crate::ctl::{kv, role};
 
-pub fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
     let mut text = b"OK\n".to_vec();
     response.prev_kv.iter().for_each(|kv| push_kv(&mut text, kv, hex));
     text
 }
 
-pub fn get(response: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
+pub(crate) fn get(response: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
     let mut text = Vec::new();
     for kv in &response.kvs {
         if value_only {
@@ -34,13 +34,13 @@ pub fn get(response: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
     text
 }
 
-pub fn del(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn del(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
     let mut text = format!("{}\n", response.deleted).into_bytes();
     response.prev_kvs.iter().for_each(|kv| push_kv(&mut text, kv, hex));
     text
 }
 
-pub fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
     let verdict = if response.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
     let mut text = verdict.as_bytes().to_vec();
     for operation in &response.responses {
@@ -56,7 +56,7 @@ pub fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
     text
 }
 
-pub fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     let mut text = Vec::new();
     for event in &response.events {
         text.extend(format!("{}\n", event.r#type().as_str_name()).bytes());
@@ -65,17 +65,17 @@ pub fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     text
 }
 
-pub fn lease_grant(response: &LeaseGrantResponse) -> Vec<u8> {
+pub(crate) fn lease_grant(response: &LeaseGrantResponse) -> Vec<u8> {
     let (id, ttl) = (go::padded_hex(response.id), response.ttl);
     format!("lease {id} granted with TTL({ttl}s)\n").into_bytes()
 }
 
-pub fn lease_revoke(id: i64) -> Vec<u8> {
+pub(crate) fn lease_revoke(id: i64) -> Vec<u8> {
     format!("lease {} revoked\n", go::padded_hex(id)).into_bytes()
 }
 
 /// Formats a lease's TTL. Keys are printed verbatim, even with `--hex`.
-pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse, with_keys: bool) -> Vec<u8> {
+pub(crate) fn lease_time_to_live(response: &LeaseTimeToLiveResponse, with_keys: bool) -> Vec<u8> {
     let (id, ttl, granted) = (go::padded_hex(response.id), response.ttl, response.granted_ttl);
     if granted == 0 {
         return format!("lease {id} already expired\n").into_bytes();
@@ -88,7 +88,7 @@ pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse, with_keys: bool) -
     [text.as_bytes(), &response.keys.join(&b' '), b"])\n"].concat()
 }
 
-pub fn lease_list(response: &LeaseLeasesResponse) -> Vec<u8> {
+pub(crate) fn lease_list(response: &LeaseLeasesResponse) -> Vec<u8> {
     let mut text = format!("found {} leases\n", response.leases.len());
     for lease in &response.leases {
         text.push_str(&go::padded_hex(lease.id));
@@ -97,7 +97,7 @@ pub fn lease_list(response: &LeaseLeasesResponse) -> Vec<u8> {
     text.into_bytes()
 }
 
-pub fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
+pub(crate) fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
     let (id, ttl) = (go::padded_hex(response.id), response.ttl);
     format!("lease {id} keepalived with TTL({ttl})\n").into_bytes()
 }
@@ -106,7 +106,7 @@ pub fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
 ///
 /// The v2 syntax gets the output of etcdctl v2, which omits the advertised peer URLs. Old guides
 /// pass them as a flag, and the server rejects a setting that is given twice.
-pub fn member_add(name: &str, is_v2_syntax: bool, response: &MemberAddResponse) -> Vec<u8> {
+pub(crate) fn member_add(name: &str, is_v2_syntax: bool, response: &MemberAddResponse) -> Vec<u8> {
     let added = response.member.clone().unwrap_or_default();
     let cluster = response.header.as_ref().map_or(0, |header| header.cluster_id);
     let learner = if added.is_learner { " as learner" } else { "" };
@@ -136,17 +136,17 @@ pub fn member_add(name: &str, is_v2_syntax: bool, response: &MemberAddResponse) 
     .into_bytes()
 }
 
-pub fn member_list(response: &MemberListResponse) -> Vec<u8> {
+pub(crate) fn member_list(response: &MemberListResponse) -> Vec<u8> {
     let lines = response.members.iter().map(|member| member_cells(member).join(", ") + "\n");
     lines.collect::<String>().into_bytes()
 }
 
-pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
+pub(crate) fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
     let lines = list.iter().map(|entry| status_cells(entry).join(", ") + "\n");
     lines.collect::<String>().into_bytes()
 }
 
-pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
+pub(crate) fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     let healthy = list.iter().filter(|entry| entry.error.is_none());
     let lines = healthy.map(|EndpointHealth { endpoint, took, .. }| {
         let took = go::duration(*took);
@@ -155,23 +155,23 @@ pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     lines.collect::<String>().into_bytes()
 }
 
-pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
+pub(crate) fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
     let lines = list.iter().map(|entry| hash_cells(entry).join(", ") + "\n");
     lines.collect::<String>().into_bytes()
 }
 
-pub fn user_get(name: &str, response: &AuthUserGetResponse) -> Vec<u8> {
+pub(crate) fn user_get(name: &str, response: &AuthUserGetResponse) -> Vec<u8> {
     let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
     format!("User: {name}\nRoles:{roles}\n").into_bytes()
 }
 
 /// Formats one name per line.
-pub fn names(names: &[String]) -> Vec<u8> {
+pub(crate) fn names(names: &[String]) -> Vec<u8> {
     names.iter().map(|name| format!("{name}\n")).collect::<String>().into_bytes()
 }
 
 /// Formats a role's permissions. The root role has full access without any explicit permission.
-pub fn role_get(name: &str, response: &AuthRoleGetResponse) -> Vec<u8> {
+pub(crate) fn role_get(name: &str, response: &AuthRoleGetResponse) -> Vec<u8> {
     let everything = Permission { perm_type: Type::Readwrite.into(), ..Permission::default() };
     let everything = Permission { range_end: kv::ZERO.into(), ..everything };
     let permissions = match response.perm.as_slice() {
@@ -202,13 +202,13 @@ fn push_permission(text: &mut Vec<u8>, Permission { key, range_end, .. }: &Permi
     text.push(b'\n');
 }
 
-pub fn auth_status(response: &AuthStatusResponse) -> Vec<u8> {
+pub(crate) fn auth_status(response: &AuthStatusResponse) -> Vec<u8> {
     let AuthStatusResponse { enabled, auth_revision, .. } = response;
     format!("Authentication Status: {enabled}\nAuthRevision: {auth_revision}\n").into_bytes()
 }
 
 /// Formats alarms as Go does, with a trailing space.
-pub fn alarms(response: &AlarmResponse) -> Vec<u8> {
+pub(crate) fn alarms(response: &AlarmResponse) -> Vec<u8> {
     let line = |AlarmMember { member_id, alarm }: &AlarmMember| {
         format!("memberID:{member_id} alarm:{} \n", alarm_name(*alarm))
     };
@@ -216,13 +216,13 @@ pub fn alarms(response: &AlarmResponse) -> Vec<u8> {
 }
 
 /// Returns the columns for a hash.
-pub fn hash_cells(EndpointHash { endpoint, hash }: &EndpointHash) -> [String; 3] {
+pub(crate) fn hash_cells(EndpointHash { endpoint, hash }: &EndpointHash) -> [String; 3] {
     [endpoint.clone(), hash.hash.to_string(), hash.hash_revision.to_string()]
 }
 
 /// Returns the columns for a member. A member publishes its name at startup, so one without a name
 /// is unstarted.
-pub fn member_cells(member: &Member) -> [String; 6] {
+pub(crate) fn member_cells(member: &Member) -> [String; 6] {
     [
         format!("{:x}", member.id),
         if member.name.is_empty() { "unstarted" } else { "started" }.to_owned(),
@@ -234,7 +234,7 @@ pub fn member_cells(member: &Member) -> [String; 6] {
 }
 
 /// Returns the columns for a status.
-pub fn status_cells(entry: &EndpointStatus) -> [String; 16] {
+pub(crate) fn status_cells(entry: &EndpointStatus) -> [String; 16] {
     let status = &entry.status;
     let size = |bytes: i64| go::size(u64::try_from(bytes).unwrap_or(0));
     let id = status.header.as_ref().map_or(0, |header| header.member_id);

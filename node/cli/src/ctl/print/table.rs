@@ -7,12 +7,12 @@ use super::simple;
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 use crate::output::render_table;
 
-pub fn member_list(response: &MemberListResponse) -> Vec<u8> {
+pub(crate) fn member_list(response: &MemberListResponse) -> Vec<u8> {
     let titles = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
     render_table(titles, response.members.iter().map(simple::member_cells))
 }
 
-pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
+pub(crate) fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
     let titles = [
         "ENDPOINT",
         "ID",
@@ -34,7 +34,7 @@ pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
     render_table(titles, list.iter().map(simple::status_cells))
 }
 
-pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
+pub(crate) fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     let rows = list.iter().map(|EndpointHealth { endpoint, took, error }| {
         let healthy = error.is_none().to_string();
         [endpoint.clone(), healthy, go::duration(*took), error.clone().unwrap_or_default()]
@@ -42,7 +42,7 @@ pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
     render_table(["ENDPOINT", "HEALTH", "TOOK", "ERROR"], rows)
 }
 
-pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
+pub(crate) fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
     render_table(["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(simple::hash_cells))
 }
 

@@ -11,7 +11,7 @@ use crate::output::render_table;
 type Row = [String; 6];
 
 /// Aligned columns, with the name last so that a long one shifts nothing.
-pub fn simple(prefix: &[u8], response: &UsageResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn simple(prefix: &[u8], response: &UsageResponse, hex: bool) -> Vec<u8> {
     report(prefix, response, hex, |titles, rows| {
         let rows = [titles.map(str::to_owned)].into_iter().chain(rows);
         let line = |[total, live, history, keys, versions, name]: Row| {
@@ -21,12 +21,12 @@ pub fn simple(prefix: &[u8], response: &UsageResponse, hex: bool) -> Vec<u8> {
     })
 }
 
-pub fn table(prefix: &[u8], response: &UsageResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn table(prefix: &[u8], response: &UsageResponse, hex: bool) -> Vec<u8> {
     report(prefix, response, hex, |titles, rows| render_table(titles, rows.into_iter()))
 }
 
 /// Sizes are exact. Names are in base64, as in the JSON of other commands.
-pub fn json(response: &UsageResponse) -> Vec<u8> {
+pub(crate) fn json(response: &UsageResponse) -> Vec<u8> {
     let object = |entry: &UsageEntry| {
         json!({
             "live_keys": entry.live_keys,

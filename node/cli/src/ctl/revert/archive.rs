@@ -35,7 +35,7 @@ const PAGE_KEYS: i64 = 10_000;
 
 /// The part of an archive that a revert needs.
 #[derive(Clone)]
-pub struct Query {
+pub(crate) struct Query {
     pub url: String,
     pub generation: Option<GenerationId>,
     pub prefix: Vec<u8>,
@@ -53,7 +53,7 @@ struct Archived {
 
 impl Query {
     /// Fails unless the archive is proven to be the cluster's history.
-    pub async fn history<'a>(&self, client: &'a Client) -> Result<History<'a>, Failure> {
+    pub(crate) async fn history<'a>(&self, client: &'a Client) -> Result<History<'a>, Failure> {
         // The oldest revision proves the most about N, and needs the least of the archive.
         let latest = latest_revision(client, &self.prefix).await?;
         let oldest = oldest_readable(client, self.target, latest).await.map_err(explain)?;

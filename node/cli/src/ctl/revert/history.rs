@@ -23,7 +23,7 @@ const MAX_PAGE_KEYS: usize = 1000;
 const PROGRESS_DELAY: Duration = Duration::from_millis(500);
 
 /// A prefix at N, at M and now.
-pub struct History<'a> {
+pub(crate) struct History<'a> {
     pub before: Cursor<'a>,
     pub after: Cursor<'a>,
     pub now: Cursor<'a>,
@@ -33,7 +33,7 @@ pub struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    pub async fn of_cluster(
+    pub(crate) async fn of_cluster(
         client: &'a Client,
         prefix: &[u8],
         [target, through, latest]: [i64; 3],
@@ -47,7 +47,7 @@ impl<'a> History<'a> {
 }
 
 /// The key-values of a prefix at one revision, read forward in pages.
-pub struct Cursor<'a> {
+pub(crate) struct Cursor<'a> {
     client: &'a Client,
     request: RangeRequest,
     page: VecDeque<KeyValue>,
@@ -55,19 +55,19 @@ pub struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub fn new(client: &'a Client, prefix: &[u8], revision: i64) -> Self {
+    pub(crate) fn new(client: &'a Client, prefix: &[u8], revision: i64) -> Self {
         let (range_end, limit) = (kv::prefix(prefix).1, FIRST_PAGE_KEYS as i64);
         let request = RangeRequest { range_end, revision, limit, ..RangeRequest::default() };
         Self { client, request, page: VecDeque::new(), has_more: true }
     }
 
     /// Returns a cursor over sorted key-values, which makes no request.
-    pub fn loaded(client: &'a Client, kvs: Vec<KeyValue>) -> Self {
+    pub(crate) fn loaded(client: &'a Client, kvs: Vec<KeyValue>) -> Self {
         Self { client, request: RangeRequest::default(), page: kvs.into(), has_more: false }
     }
 
     /// Advances to the first key at or after `key`, and returns it.
-    pub async fn seek(&mut self, key: &Bytes) -> Result<Option<Bytes>, Failure> {
+    pub(crate) async fn seek(&mut self, key: &Bytes) -> Result<Option<Bytes>, Failure> {
         while self.page.pop_front_if(|kv| kv.key < key).is_some() {}
         if self.page.is_empty() && self.has_more {
             self.request.key = key.clone();
@@ -80,7 +80,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Advances past `key`, and returns its key-value if it exists.
-    pub async fn take(&mut self, key: &Bytes) -> Result<Option<KeyValue>, Failure> {
+    pub(crate) async fn take(&mut self, key: &Bytes) -> Result<Option<KeyValue>, Failure> {
         self.seek(key).await?;
         Ok(self.page.pop_front_if(|kv| kv.key == key))
     }
@@ -91,7 +91,7 @@ impl<'a> Cursor<'a> {
 /// Every revision has an event, so a watcher of all keys knows when it has caught up. A user
 /// who may read only the prefix, or a proxy's namespace, relies on progress notifications. An old
 /// etcd can send those early, so a watcher of all keys waits longer before it requests one.
-pub struct Deletes<'a> {
+pub(crate) struct Deletes<'a> {
     pub keys: HashSet<Bytes>,
     client: &'a Client,
     prefix: &'a [u8],
@@ -101,13 +101,13 @@ pub struct Deletes<'a> {
 }
 
 impl<'a> Deletes<'a> {
-    pub fn after(client: &'a Client, prefix: &'a [u8], revision: i64) -> Self {
+    pub(crate) fn after(client: &'a Client, prefix: &'a [u8], revision: i64) -> Self {
         let watcher = watch_after(client, b"", revision);
         Self { keys: HashSet::new(), client, prefix, watcher, sees_all: true, seen: revision }
     }
 
     /// Collects at least up to revision `last`.
-    pub async fn catch_up(&mut self, last: i64) -> Result<(), Failure> {
+    pub(crate) async fn catch_up(&mut self, last: i64) -> Result<(), Failure> {
         while self.seen < last {
             let next = async {
                 // Doubles, because a timeout also interrupts a slow login.
@@ -131,7 +131,7 @@ impl<'a> Deletes<'a> {
     }
 
     /// Collects until it is canceled or fails.
-    pub async fn follow(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn follow(&mut self) -> Result<(), Failure> {
         loop {
             let update = self.watcher.next().await;
             self.record(&update.answer)?;
@@ -167,10 +167,10 @@ fn watch_after(client: &Client, prefix: &[u8], revision: i64) -> Watchers {
 }
 
 /// Reads within `prefix`, because the user may have no other permission.
-pub async fn latest_revision(client: &Client, prefix: &[u8]) -> Result<i64, Failure> {
+pub(crate) async fn latest_revision(client: &Client, prefix: &[u8]) -> Result<i64, Failure> {
     Ok(client::revision(super::get(client, kv::prefix(prefix).0).await?.header))
 }
 
-pub fn is_compacted(failure: &Failure) -> bool {
+pub(crate) fn is_compacted(failure: &Failure) -> bool {
     failure.text.contains("has been compacted")
 }

@@ -37,7 +37,7 @@ use crate::output::Format;
 
 /// The flags of `revert`.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Revert the keys with this prefix; '' means all keys
     #[arg(long)]
     prefix: Option<OsString>,
@@ -63,7 +63,7 @@ const TOO_LARGE: [&str; 3] = ["too many operations", "request is too large", "la
 const LEASE_EXPIRED: &str = "its lease has expired or was revoked";
 
 /// `revert --prefix P --rev N [--archive URL] [--through M [--yes]]`
-pub async fn revert(
+pub(crate) async fn revert(
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,

@@ -13,14 +13,14 @@ use super::history::{Cursor, is_compacted};
 use crate::ctl::kv;
 
 /// The cluster's keys, values, leases and their revisions, as of `revision`.
-pub struct Checkpoint {
+pub(crate) struct Checkpoint {
     pub revision: i64,
     pub is_empty: bool,
     digest: Digest,
 }
 
 impl Checkpoint {
-    pub async fn read(client: &Client, revision: i64) -> Result<Self, Failure> {
+    pub(crate) async fn read(client: &Client, revision: i64) -> Result<Self, Failure> {
         let (mut cursor, mut from) = (Cursor::new(client, b"", revision), kv::prefix(b"").0);
         let mut digest = Context::new(&SHA256);
         let is_empty = cursor.seek(&from).await?.is_none();
@@ -31,7 +31,7 @@ impl Checkpoint {
         Ok(Self { revision, is_empty, digest: digest.finish() })
     }
 
-    pub fn matches(&self, all: impl Iterator<Item = KeyValue>) -> bool {
+    pub(crate) fn matches(&self, all: impl Iterator<Item = KeyValue>) -> bool {
         let mut digest = Context::new(&SHA256);
         all.for_each(|kv| add(&mut digest, &kv));
         digest.finish().as_ref() == self.digest.as_ref()
@@ -43,7 +43,11 @@ fn add(digest: &mut Context, kv: &KeyValue) {
 }
 
 /// Returns the first revision from `low` to `high` that is not compacted, by bisection.
-pub async fn oldest_readable(client: &Client, mut low: i64, mut high: i64) -> Result<i64, Failure> {
+pub(crate) async fn oldest_readable(
+    client: &Client,
+    mut low: i64,
+    mut high: i64,
+) -> Result<i64, Failure> {
     while low < high {
         let (key, revision) = (kv::prefix(b"").0, low.midpoint(high));
         match kv::range(client, RangeRequest { key, revision, ..RangeRequest::default() }).await {

@@ -32,7 +32,7 @@ const DEGRADED: u8 = 8;
 const UNAVAILABLE: u8 = 9;
 
 /// `status`
-pub async fn status(
+pub(crate) async fn status(
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -64,7 +64,7 @@ pub async fn status(
 }
 
 /// Returns the members with client URLs that the endpoints know, even before they are ready.
-pub async fn known_members(settings: &Settings) -> Option<Vec<Member>> {
+pub(crate) async fn known_members(settings: &Settings) -> Option<Vec<Member>> {
     let views = Sources::collect(settings, 0).await.ok()?.views().ok()?;
     let mut lists = views.into_iter().map(|view| view.members);
     lists.find(|members| members.iter().any(|member| !member.client_ur_ls.is_empty()))

@@ -29,14 +29,14 @@ use tonic::{Code, Request, Status};
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
-pub enum Event {
+pub(crate) enum Event {
     /// Replaces any earlier view.
     View(View),
     /// The first query has finished, or a later one has failed.
     Done(Result<(), String>),
 }
 
-pub struct Query {
+pub(crate) struct Query {
     pub target: DialTarget,
     pub endpoint: Endpoint,
     pub login: Option<Login>,
@@ -45,7 +45,7 @@ pub struct Query {
 }
 
 impl Query {
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         let tls_error = LastTlsError::default();
         let connector = Connector::new(self.target.clone(), tls_error.clone());
         let reason = match connector.channel(&self.endpoint, None).await {

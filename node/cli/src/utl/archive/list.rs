@@ -10,7 +10,7 @@ use super::{print_line, timestamp};
 use crate::output::{Format, render_table};
 use crate::utl::{failed, print};
 
-pub fn list(mut reader: Reader, format: Format) -> Result<(), Failure> {
+pub(crate) fn list(mut reader: Reader, format: Format) -> Result<(), Failure> {
     if matches!(format, Format::Fields | Format::Protobuf) {
         return Err(Failure::new(Exit::Feature, "archive list supports simple, table and json"));
     }
@@ -34,11 +34,11 @@ pub fn list(mut reader: Reader, format: Format) -> Result<(), Failure> {
     defects.try_for_each(|defect| print_line(format!("Incomplete: {defect}")))
 }
 
-pub fn print_fork((one, other): &(GenerationId, GenerationId)) -> Result<(), Failure> {
+pub(crate) fn print_fork((one, other): &(GenerationId, GenerationId)) -> Result<(), Failure> {
     print_line(format!("Fork: generations {one} and {other} have different histories"))
 }
 
-pub fn print_gap(&(after, before): &(Mark, Mark)) -> Result<(), Failure> {
+pub(crate) fn print_gap(&(after, before): &(Mark, Mark)) -> Result<(), Failure> {
     let (first, last) = (after.revision + 1, before.revision - 1);
     let missing = if first <= last {
         format!("revisions {first} to {last}")
@@ -48,7 +48,9 @@ pub fn print_gap(&(after, before): &(Mark, Mark)) -> Result<(), Failure> {
     print_line(format!("Gap: {missing}, between {} and {}", timestamp(after), timestamp(before)))
 }
 
-pub fn print_table<'a>(generations: impl Iterator<Item = &'a Generation>) -> Result<(), Failure> {
+pub(crate) fn print_table<'a>(
+    generations: impl Iterator<Item = &'a Generation>,
+) -> Result<(), Failure> {
     let row = |generation: &Generation| {
         let member = generation.identity().map(|it| it.member.to_string()).unwrap_or_default();
         let [revisions, from, to] = match generation.range() {

@@ -30,7 +30,7 @@ use crate::partial_file::PartialFile;
 const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Subcommand, Debug)]
-pub enum Archive {
+pub(crate) enum Archive {
     /// Shows the revisions and times that can be restored, and any gaps
     List(Selection),
     /// Reads and checks every object, and reports gaps and the archive's age
@@ -73,7 +73,7 @@ pub enum Archive {
 }
 
 #[derive(Args, Debug)]
-pub struct Selection {
+pub(crate) struct Selection {
     /// Directory or s3://bucket/prefix, as in --backup-url
     url: String,
     /// Use only this generation, from `archive list`
@@ -81,7 +81,7 @@ pub struct Selection {
     generation: Option<GenerationId>,
 }
 
-pub fn run(command: Archive, format: Format) -> Result<(), Failure> {
+pub(crate) fn run(command: Archive, format: Format) -> Result<(), Failure> {
     match command {
         Archive::List(selection) => list::list(Reader::open(&selection)?, format),
         Archive::Verify { selection, replay, max_age } => {

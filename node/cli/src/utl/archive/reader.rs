@@ -28,7 +28,7 @@ const READ_AHEAD: usize = 8;
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_WARNING_INTERVAL: Duration = Duration::from_secs(15);
 
-pub struct Reader {
+pub(crate) struct Reader {
     pub destination: Destination,
     pub generation: Option<GenerationId>,
     /// Whether an S3 object that cannot be read is an error, instead of being treated as missing.
@@ -51,7 +51,10 @@ impl Reader {
     }
 
     /// Opens a reader that outlasts transient errors.
-    pub fn for_restore(url: &str, generation: Option<GenerationId>) -> Result<Self, Failure> {
+    pub(crate) fn for_restore(
+        url: &str,
+        generation: Option<GenerationId>,
+    ) -> Result<Self, Failure> {
         Self::new(url, generation, Some(ReadRetry::default()))
     }
 
@@ -88,7 +91,10 @@ impl Reader {
     }
 
     /// Runs a request to the destination.
-    pub fn wait<T>(&self, request: impl Future<Output = io::Result<T>>) -> Result<T, Failure> {
+    pub(crate) fn wait<T>(
+        &self,
+        request: impl Future<Output = io::Result<T>>,
+    ) -> Result<T, Failure> {
         let result = self.runtime.block_on(request);
         result.map_err(|error| failed(format!("{}: {error}", self.destination)))
     }
@@ -131,7 +137,7 @@ impl Reader {
     }
 
     /// Lists the selected generations, and fails if there are none.
-    pub fn catalog(&mut self) -> Result<Catalog, Failure> {
+    pub(crate) fn catalog(&mut self) -> Result<Catalog, Failure> {
         let listing = self.list()?;
         let newest = listing.iter().map(|object| object.modified).max();
         let mut catalog = Catalog::new(listing);

@@ -12,7 +12,11 @@ use super::print_line;
 use super::reader::Reader;
 use crate::utl::failed;
 
-pub fn verify(mut reader: Reader, replays: bool, max_age: Option<Duration>) -> Result<(), Failure> {
+pub(crate) fn verify(
+    mut reader: Reader,
+    replays: bool,
+    max_age: Option<Duration>,
+) -> Result<(), Failure> {
     let catalog = reader.catalog()?;
     // The age is that of the listing, however long the other checks take.
     let reports = Reports::read(&catalog, &mut reader);
@@ -63,7 +67,7 @@ pub fn verify(mut reader: Reader, replays: bool, max_age: Option<Duration>) -> R
 }
 
 /// Describes the loss of the archive's last entries, if a member's report proves it.
-pub fn find_loss(
+pub(crate) fn find_loss(
     reader: &mut Reader,
     catalog: &Catalog,
     reports: &Reports,

@@ -22,7 +22,7 @@ const WINDOW: usize = 256 << 10;
 const FILLER: u8 = 0xff;
 
 /// A file whose unreadable sectors read as corrupt ones. A lost file is empty.
-pub struct FaultyFile {
+pub(crate) struct FaultyFile {
     file: Option<File>,
     size: u64,
     correction: Option<Correction>,
@@ -32,7 +32,7 @@ pub struct FaultyFile {
 
 /// The files that rows were found in.
 #[derive(Debug, Default)]
-pub struct ScannedFiles {
+pub(crate) struct ScannedFiles {
     paths: Vec<PathBuf>,
     correction: Option<Correction>,
     /// One descriptor is enough, because consecutive revisions are mostly in the same file.
@@ -40,7 +40,7 @@ pub struct ScannedFiles {
 }
 
 /// Returns `None` if `path` is lost, and an error if the operator can make it readable.
-pub fn unless_lost<T>(path: &Path, result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn unless_lost<T>(path: &Path, result: io::Result<T>) -> io::Result<Option<T>> {
     let fixable = [Errno::ACCESS, Errno::PERM, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
     match result {
         Err(error) if Errno::from_io_error(&error).is_some_and(|it| fixable.contains(&it)) => {
@@ -51,14 +51,14 @@ pub fn unless_lost<T>(path: &Path, result: io::Result<T>) -> io::Result<Option<T
 }
 
 impl FaultyFile {
-    pub fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let (size, file) = unless_lost(path, opened)?.unzip();
         Ok(Self { file, size: size.unwrap_or(0), correction: None, window: RefCell::default() })
     }
 
     /// Returns `None` if the range exceeds the file.
-    pub fn read(&self, offset: u64, len: usize) -> Option<Bytes> {
+    pub(crate) fn read(&self, offset: u64, len: usize) -> Option<Bytes> {
         let left = self.size.checked_sub(offset).filter(|left| *left >= len as u64)?;
         let (start, window) = &mut *self.window.borrow_mut();
         if offset < *start || offset + len as u64 > *start + window.len() as u64 {
@@ -73,7 +73,7 @@ impl FaultyFile {
     }
 
     /// Returns the offset of the next nonzero byte that `matches`.
-    pub fn find(&self, mut from: u64, matches: impl Fn(u8) -> bool) -> Option<u64> {
+    pub(crate) fn find(&self, mut from: u64, matches: impl Fn(u8) -> bool) -> Option<u64> {
         static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
         while from < self.size {
             let bytes = self.read(from, (self.size - from).min(ZEROS.len() as u64) as usize)?;
@@ -118,12 +118,12 @@ impl ReadAt for FaultyFile {
 
 impl ScannedFiles {
     /// Prepares another scan, which numbers the files as before and sees them with `correction`.
-    pub fn restart(&mut self, correction: Option<Correction>) {
+    pub(crate) fn restart(&mut self, correction: Option<Correction>) {
         *self = Self { correction, ..Self::default() };
     }
 
     /// Opens a file for scanning, and assigns its number.
-    pub fn open(&mut self, path: &Path) -> io::Result<(u32, FaultyFile)> {
+    pub(crate) fn open(&mut self, path: &Path) -> io::Result<(u32, FaultyFile)> {
         let number = u32::try_from(self.paths.len()).map_err(io::Error::other)?;
         self.paths.push(path.to_owned());
         let correction = self.correction.filter(|it| it.file == number);

@@ -45,7 +45,7 @@ struct Merge<'a> {
 }
 
 /// Adds the rows of all journals. `progress` is the newest position in the tables.
-pub fn scan(
+pub(crate) fn scan(
     store: &Path,
     keyspace: u64,
     progress: Option<Progress>,

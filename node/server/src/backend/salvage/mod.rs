@@ -15,7 +15,7 @@ use std::path::Path;
 use quorate_core::store::salvage::Inventory;
 use quorate_core::types::Index;
 
-pub use self::file::{FaultyFile, ScannedFiles};
+pub(crate) use self::file::{FaultyFile, ScannedFiles};
 use super::check::{KEYSPACES, keyspace_id};
 
 /// The ID that fjall gives to its first keyspace.
@@ -29,7 +29,7 @@ type Progress = (Index, Option<i64>);
 
 /// Scans the backend in `store`. Fails only on errors that are not corruption, such as a denied
 /// permission.
-pub fn scan(store: &Path, files: &mut ScannedFiles) -> io::Result<Inventory> {
+pub(crate) fn scan(store: &Path, files: &mut ScannedFiles) -> io::Result<Inventory> {
     let inventory = scan_once(store, files)?;
     let unverified = inventory.unverified.len();
     if unverified == 0 {

@@ -44,7 +44,7 @@ struct Table {
 }
 
 /// Adds the rows of a keyspace's tables. Returns the newest position among them.
-pub fn scan(
+pub(crate) fn scan(
     keyspace: &Path,
     files: &mut ScannedFiles,
     inventory: &mut Inventory,

@@ -15,7 +15,7 @@ const AMPLE_BYTES: u64 = 1 << 30;
 const FREE_DELAY: Duration = Duration::from_secs(2);
 
 /// A directory on each of the member's disks.
-pub struct Directories {
+pub(crate) struct Directories {
     /// A directory on the backend's disk.
     pub data: PathBuf,
     /// The WAL directory.
@@ -23,14 +23,14 @@ pub struct Directories {
 }
 
 /// The member's disks, with their latest measurement.
-pub struct Disks {
+pub(crate) struct Disks {
     pub directories: Directories,
     last: Mutex<Measurement>,
 }
 
 /// The usage of both disks at one point in time.
 #[derive(Clone, Copy)]
-pub struct Measurement {
+pub(crate) struct Measurement {
     pub data: DiskSpace,
     pub wal: DiskSpace,
     at: Instant,
@@ -40,13 +40,13 @@ pub struct Measurement {
 
 impl Disks {
     /// Takes the first measurement.
-    pub fn new(directories: Directories, tables: &Tables) -> Self {
+    pub(crate) fn new(directories: Directories, tables: &Tables) -> Self {
         let last = Mutex::new(directories.measure(tables));
         Self { directories, last }
     }
 
     /// Returns the latest measurement, or takes a new one if it is older than `max_age`.
-    pub fn measure(&self, tables: &Tables, max_age: Duration) -> Measurement {
+    pub(crate) fn measure(&self, tables: &Tables, max_age: Duration) -> Measurement {
         let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let before = *last();
         if before.at.elapsed() < max_age {
@@ -77,7 +77,7 @@ impl Directories {
 }
 
 /// Measures the file system of `directory`. One that reports no size is treated as unlimited.
-pub fn measure(directory: &Path) -> DiskSpace {
+pub(crate) fn measure(directory: &Path) -> DiskSpace {
     let disk = statvfs(directory).ok().filter(|disk| disk.f_blocks > 0);
     let usage = disk.map(|disk| (disk.f_frsize * disk.f_blocks, disk.f_frsize * disk.f_bavail));
     let (size, free) = usage.unwrap_or((u64::MAX, u64::MAX));

@@ -17,7 +17,7 @@ fn row(bytes: usize) -> Vec<Row> {
     vec![Row { key: "key".into(), value: Some(Bytes::from(vec![1; bytes])) }]
 }
 
-pub fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
+pub(crate) fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
     let database = builder(path).worker_threads_unchecked(0).open().unwrap();
     let rows = database.keyspace(KEYSPACE, || options).unwrap();
     Storage {

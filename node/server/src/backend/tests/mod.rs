@@ -13,7 +13,7 @@
 mod cold_data;
 mod engine;
 mod foreign;
-pub mod writer;
+pub(crate) mod writer;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -35,13 +35,13 @@ const PAGE: usize = 4096;
 
 /// Creates a temporary directory, in memory if possible. The tests simulate data loss themselves,
 /// so they need not wait for a disk.
-pub fn scratch() -> TempDir {
+pub(crate) fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
 }
 
 /// Returns the length without trailing zeros.
-pub fn written(bytes: &[u8]) -> usize {
+pub(crate) fn written(bytes: &[u8]) -> usize {
     let Some(last) = bytes.chunks(PAGE).rposition(|page| page != &[0; PAGE][..page.len()]) else {
         return 0;
     };
@@ -50,7 +50,7 @@ pub fn written(bytes: &[u8]) -> usize {
 }
 
 /// Reads all files under `root`.
-pub fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut recovered = BTreeMap::new();
     for entry in fs::read_dir(root).unwrap() {
         let path = entry.unwrap().path();

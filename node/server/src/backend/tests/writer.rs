@@ -27,14 +27,14 @@ const LIFE: &str = "QUORATE_TEST_LIFE";
 const CLUSTER: ClusterId = ClusterId(7);
 
 /// The directory and seed of a writer process.
-pub struct Writer {
+pub(crate) struct Writer {
     root: tempfile::TempDir,
     pub seed: u64,
 }
 
 /// A writer's progress, as log indexes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// The last indexes that were synced, fully written, and partly written.
     pub synced: u64,
     pub written: u64,
@@ -45,13 +45,13 @@ pub struct Progress {
 
 impl Progress {
     /// Returns the lowest index that recovery may return.
-    pub fn oldest(&self, power_loss: bool) -> u64 {
+    pub(crate) fn oldest(&self, power_loss: bool) -> u64 {
         if power_loss { self.synced } else { self.written }
     }
 }
 
 impl Writer {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let root = scratch();
         for name in ["store", "synced", "snap"] {
             fs::create_dir(root.path().join(name)).unwrap();
@@ -59,17 +59,17 @@ impl Writer {
         Self { root, seed }
     }
 
-    pub fn store(&self) -> PathBuf {
+    pub(crate) fn store(&self) -> PathBuf {
         self.root.path().join("store")
     }
 
     /// Returns the directory with a copy of the newest journal as of its last sync.
-    pub fn synced(&self) -> PathBuf {
+    pub(crate) fn synced(&self) -> PathBuf {
         self.root.path().join("synced")
     }
 
     /// Runs the process once, until it crashes.
-    pub fn run_once(&self, run: u64) -> Progress {
+    pub(crate) fn run_once(&self, run: u64) -> Progress {
         let mut process = Process::new(env::current_exe().unwrap());
         process.args(["backend::tests::writer::live", "--exact", "--ignored", "--nocapture"]);
         process.env(ROOT, self.root.path()).env(SEED, self.seed.to_string());
@@ -107,14 +107,14 @@ impl fmt::Debug for Writer {
 }
 
 /// Builds the expected store as of entry `index`.
-pub fn store_at(seed: u64, index: u64) -> Store {
+pub(crate) fn store_at(seed: u64, index: u64) -> Store {
     let mut store = Store::new();
     (1..=index).for_each(|index| drop(store.apply(&[entry(seed, index, &store)])));
     store
 }
 
 /// Generates entry `index` from the seed and the current store.
-pub fn entry(seed: u64, index: u64, store: &Store) -> Entry {
+pub(crate) fn entry(seed: u64, index: u64, store: &Store) -> Entry {
     let mut random = Random::new(seed << 32 | index);
     let key = Bytes::from(format!("key {}", random.below(40)));
     let action = match random.below(12) {

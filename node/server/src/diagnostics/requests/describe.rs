@@ -25,7 +25,7 @@ const MAX_KEY: usize = 512;
 const MAX_TEXT: usize = 32 << 10;
 
 /// Describes a request, unless its method says everything.
-pub fn request<S: Deref<Target = Store>>(
+pub(crate) fn request<S: Deref<Target = Store>>(
     request: &Request,
     store: impl FnOnce() -> S,
 ) -> Option<String> {
@@ -77,17 +77,17 @@ pub fn request<S: Deref<Target = Store>>(
     })
 }
 
-pub fn watch(create: &WatchCreateRequest) -> String {
+pub(crate) fn watch(create: &WatchCreateRequest) -> String {
     at_revision(&Keys(&create.key, &create.range_end), create.start_revision)
 }
 
 /// Formats a lease ID as `lease grant` prints it.
-pub fn lease_id(id: i64) -> String {
+pub(crate) fn lease_id(id: i64) -> String {
     padded_hex(id)
 }
 
 /// Bounds a text that a client may have chosen.
-pub fn truncated(text: &str) -> &str {
+pub(crate) fn truncated(text: &str) -> &str {
     text.char_indices().nth(MAX_KEY).map_or(text, |(end, _)| &text[..end])
 }
 

@@ -87,7 +87,7 @@ pub enum LogRequests {
 }
 
 /// A request in progress. Dropping it writes its line.
-pub struct Logged {
+pub(crate) struct Logged {
     line: Arc<Line>,
     outcome: Outcome,
 }
@@ -125,14 +125,18 @@ impl LogRequests {
 }
 
 /// Starts the line of a gRPC request, which may come from the JSON gateway.
-pub fn begin_grpc(member: &Arc<Member>, path: &str, remote: &Remote) -> Option<Logged> {
+pub(crate) fn begin_grpc(member: &Arc<Member>, path: &str, remote: &Remote) -> Option<Logged> {
     member.log_requests.level(false)?;
     let is_read = path.rsplit_once('/').is_some_and(|(_, method)| READS.contains(&method));
     Logged::new(member, format_args!("{path:.MAX_METHOD$}"), is_read, remote)
 }
 
 /// Starts the line of a request to the v2 API.
-pub fn begin_v2<B>(member: &Arc<Member>, request: &Request<B>, remote: &Remote) -> Option<Logged> {
+pub(crate) fn begin_v2<B>(
+    member: &Arc<Member>,
+    request: &Request<B>,
+    remote: &Remote,
+) -> Option<Logged> {
     let is_read = [HttpMethod::GET, HttpMethod::HEAD].contains(request.method());
     let (verb, resource) = (request.method().as_str(), request.uri().path().split('/').nth(2));
     let resource = resource.unwrap_or_default();
@@ -141,7 +145,7 @@ pub fn begin_v2<B>(member: &Arc<Member>, request: &Request<B>, remote: &Remote) 
 }
 
 /// Makes `response` collect the notes for its line, and write it.
-pub fn follow(
+pub(crate) fn follow(
     logged: Option<Logged>,
     response: BoxFuture<Response<Body>, Infallible>,
 ) -> BoxFuture<Response<Body>, Infallible> {
@@ -161,13 +165,13 @@ pub fn follow(
 }
 
 /// Lets a task that the current request spawns add to its line.
-pub fn inherit<F: Future>(task: F) -> impl Future<Output = F::Output> {
+pub(crate) fn inherit<F: Future>(task: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(current(), task)
 }
 
 /// Notes a call of the current request. If it makes several, the line describes the first that has
 /// any details. The call must await the returned future, if any.
-pub fn note_call(call: &Call) -> Option<Pin<Box<impl Future<Output = ()> + use<>>>> {
+pub(crate) fn note_call(call: &Call) -> Option<Pin<Box<impl Future<Output = ()> + use<>>>> {
     let line = current()?;
     let Caller::Client { credentials, .. } = &call.caller else { return None };
     let mut notes = line.notes.lock();
@@ -186,12 +190,12 @@ pub fn note_call(call: &Call) -> Option<Pin<Box<impl Future<Output = ()> + use<>
 }
 
 /// Notes the result of a call of the current request.
-pub fn note_response(response: &RouterResponse) {
+pub(crate) fn note_response(response: &RouterResponse) {
     current().inspect(|line| line.notes.lock().effect.note(response));
 }
 
 /// Logs the creation of a watcher on the current stream.
-pub async fn log_watch(client: &Subject, create: &WatchCreateRequest) {
+pub(crate) async fn log_watch(client: &Subject, create: &WatchCreateRequest) {
     let Some(stream) = current() else { return };
     let Line { member, method, remote, .. } = &*stream;
     let (outcome, effect) = outcome::of_watch(&member.store(), client, create);

@@ -14,7 +14,7 @@ use super::describe::truncated;
 use crate::metrics::calls::code_name;
 
 /// What the client received.
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// The name of the gRPC code or HTTP status.
     pub result: &'static str,
     pub error: Option<String>,
@@ -22,7 +22,7 @@ pub struct Outcome {
 
 /// The details of a response that the line shows.
 #[derive(Clone, Copy, Default)]
-pub struct Effect {
+pub(crate) struct Effect {
     /// The revision in the response's header, or the index of the v2 API.
     pub revision: Option<i64>,
     /// Whether a transaction's comparisons held.
@@ -37,13 +37,13 @@ pub struct Effect {
 }
 
 impl Outcome {
-    pub fn canceled() -> Self {
+    pub(crate) fn canceled() -> Self {
         Self::of_code(Code::Cancelled)
     }
 
     /// Reads the gRPC status. Omits the error of an undecodable request, because it may quote
     /// values.
-    pub fn of_grpc(headers: &HeaderMap, was_decoded: bool) -> Self {
+    pub(crate) fn of_grpc(headers: &HeaderMap, was_decoded: bool) -> Self {
         match Status::from_header_map(headers) {
             None => Self::of_code(Code::Ok),
             Some(status) if was_decoded => Self::of_status(&status),
@@ -55,7 +55,7 @@ impl Outcome {
         }
     }
 
-    pub fn of_http(status: StatusCode) -> Self {
+    pub(crate) fn of_http(status: StatusCode) -> Self {
         let status = if status.is_success() { StatusCode::OK } else { status };
         Self { result: status.canonical_reason().unwrap_or_default(), error: None }
     }
@@ -70,7 +70,11 @@ impl Outcome {
 }
 
 /// Predicts the hub's response to a create request, from the store's current state.
-pub fn of_watch(store: &Store, client: &Subject, create: &WatchCreateRequest) -> (Outcome, Effect) {
+pub(crate) fn of_watch(
+    store: &Store,
+    client: &Subject,
+    create: &WatchCreateRequest,
+) -> (Outcome, Effect) {
     let permitted = CreateRequest::read(create).and_then(|it| {
         store.auth().permit_watch(client, it.keys.range()).map_err(WatchRejection::Denied)
     });
@@ -90,7 +94,7 @@ pub fn of_watch(store: &Store, client: &Subject, create: &WatchCreateRequest) ->
 
 impl Effect {
     /// Notes a response. Of the calls that make up a lock request, the first write is kept.
-    pub fn note(&mut self, response: &Response) {
+    pub(crate) fn note(&mut self, response: &Response) {
         if self.is_write {
             return;
         }

@@ -29,7 +29,7 @@ use quorate_core::raft::Entry;
 use quorate_core::router::Response;
 use quorate_core::store::{InParts, OmittedPairs};
 
-pub use self::summary::Summary;
+pub(crate) use self::summary::Summary;
 
 /// The threshold for a slow fsync.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ thread_local! {
 
 /// Runs `work` on behalf of a client, so that a slow request can be logged with its address without
 /// passing that through every layer.
-pub fn with_remote<T>(remote: Option<SocketAddr>, work: impl FnOnce() -> T) -> T {
+pub(crate) fn with_remote<T>(remote: Option<SocketAddr>, work: impl FnOnce() -> T) -> T {
     let before = REMOTE.replace(remote);
     let done = work();
     REMOTE.set(before);
@@ -61,7 +61,7 @@ pub struct Thresholds {
 }
 
 /// A member's log of slow operations.
-pub struct SlowLog {
+pub(crate) struct SlowLog {
     thresholds: Thresholds,
     /// The number of slow applies and reads.
     pub applies: AtomicU64,
@@ -81,7 +81,7 @@ struct Window {
 
 /// Measures the time spent in each phase of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Stopwatch {
+pub(crate) struct Stopwatch {
     begin: Instant,
     last: Instant,
     phases: [Duration; 4],
@@ -89,7 +89,7 @@ pub struct Stopwatch {
 
 /// A phase of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RequestPhase {
+pub(crate) enum RequestPhase {
     /// Waiting until a command is applied or a read may proceed.
     Consensus,
     /// Reading the store.
@@ -101,7 +101,7 @@ pub enum RequestPhase {
 }
 
 /// The details of a finished request.
-pub struct Report {
+pub(crate) struct Report {
     stopwatch: Stopwatch,
     summary: Summary,
     remote: Option<SocketAddr>,
@@ -113,7 +113,7 @@ pub struct Report {
 }
 
 /// Times the entries of an apply batch, and collects the slow ones.
-pub struct ApplyClock {
+pub(crate) struct ApplyClock {
     limit: Duration,
     /// When the batch started waiting for the store's lock.
     begin: Instant,
@@ -124,14 +124,14 @@ pub struct ApplyClock {
 }
 
 /// Logs a slow WAL fsync. Fsyncs are sequential, so this needs no rate limit.
-pub fn log_slow_sync(took: Duration) {
+pub(crate) fn log_slow_sync(took: Duration) {
     if took > SLOW_SYNC {
         tracing::warn!(?took, "expected-duration" = ?SLOW_SYNC, "slow fdatasync");
     }
 }
 
 impl SlowLog {
-    pub fn new(thresholds: Thresholds) -> Self {
+    pub(crate) fn new(thresholds: Thresholds) -> Self {
         Self {
             thresholds,
             applies: AtomicU64::default(),
@@ -141,14 +141,14 @@ impl SlowLog {
     }
 
     /// Starts timing a batch that is about to lock the store.
-    pub fn apply_clock(&self) -> ApplyClock {
+    pub(crate) fn apply_clock(&self) -> ApplyClock {
         let now = Instant::now();
         let (limit, waited) = (self.thresholds.apply, Duration::ZERO);
         ApplyClock { limit, begin: now, waited, last: now, slow: Vec::new() }
     }
 
     /// Logs the slow entries of a batch. Call it after unlocking the store.
-    pub fn log_slow_entries(&self, clock: &mut ApplyClock) {
+    pub(crate) fn log_slow_entries(&self, clock: &mut ApplyClock) {
         for (entry, took) in clock.slow.drain(..) {
             self.applies.fetch_add(1, Ordering::Relaxed);
             let Some(suppressed) = self.apply_limiter.admit(Instant::now()) else { continue };
@@ -168,12 +168,12 @@ impl SlowLog {
     }
 
     /// Whether [`Self::log_if_slow`] might log a call.
-    pub fn may_be_slow(&self, stopwatch: &Stopwatch) -> bool {
+    pub(crate) fn may_be_slow(&self, stopwatch: &Stopwatch) -> bool {
         stopwatch.total() > self.thresholds.apply.min(self.thresholds.request)
     }
 
     /// Logs a client's request if it was slow.
-    pub fn log_if_slow(&self, report: &Report) {
+    pub(crate) fn log_if_slow(&self, report: &Report) {
         let took = report.stopwatch.total();
         let prefix = match report.summary.method {
             Some(Method::Range) => Some("read-only range "),
@@ -232,7 +232,7 @@ impl SlowLog {
 
 impl Report {
     /// Describes a call of the client that this thread is serving.
-    pub fn new(
+    pub(crate) fn new(
         stopwatch: Stopwatch,
         summary: Summary,
         outcome: &Result<Response, Failure>,
@@ -247,13 +247,13 @@ impl Report {
     }
 
     /// Starts the report of a RangeStream.
-    pub fn of_stream(summary: Summary) -> Self {
+    pub(crate) fn of_stream(summary: Summary) -> Self {
         let (stopwatch, remote) = (Stopwatch::new(), REMOTE.get());
         Self { stopwatch, summary, remote, ranges: None, size: None, failure: None }
     }
 
     /// Adds the time that reading a page took, and its error.
-    pub fn add_step(&mut self, stopwatch: &Stopwatch, failure: Option<Failure>) {
+    pub(crate) fn add_step(&mut self, stopwatch: &Stopwatch, failure: Option<Failure>) {
         self.stopwatch
             .phases
             .iter_mut()
@@ -263,18 +263,18 @@ impl Report {
     }
 
     /// Adds a page's key-value count and size.
-    pub fn add_page(&mut self, kvs: usize, bytes: usize) {
+    pub(crate) fn add_page(&mut self, kvs: usize, bytes: usize) {
         let (count, size) = self.size.unwrap_or_default();
         self.size = Some((count + kvs, size + bytes));
     }
 
     /// Adds the time that loading its values took while the response was sent.
-    pub fn add_load_time(&mut self, time: Duration) {
+    pub(crate) fn add_load_time(&mut self, time: Duration) {
         self.stopwatch.phases[RequestPhase::Store as usize] += time;
     }
 
     /// Returns the times of a range, and whether it succeeded.
-    pub fn of_range(&self) -> Option<(&Stopwatch, bool)> {
+    pub(crate) fn of_range(&self) -> Option<(&Stopwatch, bool)> {
         (self.summary.method == Some(Method::Range))
             .then_some((&self.stopwatch, self.failure.is_none()))
     }
@@ -311,13 +311,13 @@ impl RateLimiter {
 
 impl Stopwatch {
     /// Starts timing.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let now = Instant::now();
         Self { begin: now, last: now, phases: [Duration::ZERO; 4] }
     }
 
     /// Attributes the time since the last lap to a phase, and returns it.
-    pub fn lap(&mut self, phase: RequestPhase) -> Duration {
+    pub(crate) fn lap(&mut self, phase: RequestPhase) -> Duration {
         let now = Instant::now();
         let took = now - self.last;
         self.phases[phase as usize] += took;
@@ -330,20 +330,20 @@ impl Stopwatch {
     }
 
     /// Returns the time spent in a phase.
-    pub fn time_in(&self, phase: RequestPhase) -> Duration {
+    pub(crate) fn time_in(&self, phase: RequestPhase) -> Duration {
         self.phases[phase as usize]
     }
 }
 
 impl ApplyClock {
     /// Records that the store's lock was acquired.
-    pub fn locked(&mut self) {
+    pub(crate) fn locked(&mut self) {
         self.last = Instant::now();
         self.waited = self.last - self.begin;
     }
 
     /// Records that an entry was applied, and returns how long that took.
-    pub fn applied(&mut self, entry: &Entry) -> Duration {
+    pub(crate) fn applied(&mut self, entry: &Entry) -> Duration {
         let now = Instant::now();
         let took = now - self.last;
         if took > self.limit {

@@ -18,7 +18,7 @@ const MAX_PREFIX: usize = 64;
 
 /// The loggable parts of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// `None` for internal commands and for some requests without keys.
     pub method: Option<Method>,
     /// The encoded size of the request, if it has keys.
@@ -47,7 +47,7 @@ struct KeyPrefix {
 
 impl Summary {
     /// Summarizes a client request.
-    pub fn of_call(request: &Request) -> Self {
+    pub(crate) fn of_call(request: &Request) -> Self {
         match request {
             Request::Range(range) | Request::RangeStream(range) => Self::of_range(range),
             Request::Put(put) => Self::of_put(put),
@@ -89,7 +89,7 @@ impl Summary {
     }
 
     /// Summarizes a command from the Raft log.
-    pub fn of_command(action: &Action) -> Self {
+    pub(crate) fn of_command(action: &Action) -> Self {
         match action {
             Action::Put(put) => Self::of_put(put),
             Action::DeleteRange(delete) => Self::of_delete(delete),

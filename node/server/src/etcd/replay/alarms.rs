@@ -20,7 +20,7 @@ use crate::etcd::wal::Log;
 
 /// The checks of one etcd process.
 #[derive(Default)]
-pub struct Checks {
+pub(crate) struct Checks {
     /// The kind and member of each alarm.
     raised: BTreeSet<(i32, u64)>,
     pub skips_auth: bool,
@@ -30,7 +30,7 @@ pub struct Checks {
 
 impl Checks {
     /// Returns the checks of a process that starts from `store`.
-    pub fn restarted(store: &Store) -> Self {
+    pub(crate) fn restarted(store: &Store) -> Self {
         let raised = store.alarms(0).iter().map(|it| (it.alarm, it.member_id)).collect();
         let mut checks = Self { raised, ..Self::default() };
         checks.enforce_all();
@@ -38,7 +38,7 @@ impl Checks {
     }
 
     /// Returns the checks of a process that applied the log up to `applied` without restarting.
-    pub fn uninterrupted(store: &Store, log: &Log, applied: u64, release: &Release) -> Self {
+    pub(crate) fn uninterrupted(store: &Store, log: &Log, applied: u64, release: &Release) -> Self {
         let mut checks = Self::restarted(store);
         // The database of etcd 3.4 can have alarm changes from after its consistent index.
         let is_exact = release.minor > 4;
@@ -62,7 +62,7 @@ impl Checks {
         checks
     }
 
-    pub fn apply(&mut self, request: &AlarmRequest, release: &Release) {
+    pub(crate) fn apply(&mut self, request: &AlarmRequest, release: &Release) {
         let (kind, alarm) = (request.alarm(), (request.alarm, request.member_id));
         let was_raised = self.is_raised(kind);
         match request.action() {
@@ -82,7 +82,7 @@ impl Checks {
 
     /// Whether the alarms admit a client's request. Exceeding the quota does not matter: etcd then
     /// returns an error, but applies the request.
-    pub fn admit(&self, action: &Action, release: &Release) -> Verdict {
+    pub(crate) fn admit(&self, action: &Action, release: &Release) -> Verdict {
         if self.is_corrupt {
             return matches!(action, Action::Auth(_)).into();
         }

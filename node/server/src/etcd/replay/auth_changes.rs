@@ -24,7 +24,7 @@ const BCRYPT_BYTES: usize = 72;
 const STABLE_SORT: usize = 6;
 
 /// The roles as etcd stores them.
-pub struct Roles(BTreeMap<String, Role>);
+pub(crate) struct Roles(BTreeMap<String, Role>);
 
 #[derive(Default)]
 struct Role {
@@ -34,13 +34,13 @@ struct Role {
 }
 
 impl Roles {
-    pub fn new(roles: BTreeMap<String, Vec<Permission>>) -> Self {
+    pub(crate) fn new(roles: BTreeMap<String, Vec<Permission>>) -> Self {
         let role = |(name, permissions)| (name, Role { permissions, is_shuffled: false });
         Self(roles.into_iter().map(role).collect())
     }
 
     /// Rewrites a change that is about to be applied to `store`.
-    pub fn rewrite(
+    pub(crate) fn rewrite(
         &mut self,
         change: &mut Change,
         store: &Store,

@@ -15,7 +15,7 @@ use super::operations;
 use crate::etcd::release::{Fix, Release, Verdict};
 
 /// The sender of a request.
-pub struct Sender<'a> {
+pub(crate) struct Sender<'a> {
     pub store: &'a Store,
     pub release: &'a Release,
     pub user: &'a str,
@@ -24,7 +24,7 @@ pub struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    pub fn is_authorized(&self, action: &Action) -> Verdict {
+    pub(crate) fn is_authorized(&self, action: &Action) -> Verdict {
         if !self.store.auth().is_enabled() {
             return Verdict::Yes;
         }

@@ -8,7 +8,7 @@ mod alarms;
 mod auth_changes;
 mod authorization;
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;
 
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
@@ -32,7 +32,7 @@ use super::requests::{Checkpoints, Header, Kind, Request};
 use super::wal::{CONF_CHANGE, Entry, Log, REQUEST};
 
 /// The state of etcd while its WAL is replayed.
-pub struct Replay {
+pub(crate) struct Replay {
     store: Store,
     release: Release,
     min_ttl: Seconds,
@@ -51,7 +51,7 @@ pub struct Replay {
 
 impl Replay {
     /// `store` was restored from the database that `backend` describes.
-    pub fn new(store: Store, backend: &Backend, log: &Log, min_ttl: Seconds) -> Self {
+    pub(crate) fn new(store: Store, backend: &Backend, log: &Log, min_ttl: Seconds) -> Self {
         let release = Release::detect(backend, log);
         let uninterrupted = Checks::uninterrupted(&store, log, backend.applied, &release);
         Self {
@@ -68,7 +68,10 @@ impl Replay {
     }
 
     /// Applies the entries that follow the database.
-    pub fn run<'a>(mut self, entries: impl Iterator<Item = &'a Entry>) -> Result<Store, Blocked> {
+    pub(crate) fn run<'a>(
+        mut self,
+        entries: impl Iterator<Item = &'a Entry>,
+    ) -> Result<Store, Blocked> {
         for entry in entries {
             self.index = entry.index;
             self.apply(entry).map_err(|cause| {

@@ -63,7 +63,7 @@ fn with_auth() -> Vec<Bytes> {
 }
 
 /// Encoded requests of several kinds.
-pub fn examples() -> impl Iterator<Item = Bytes> {
+pub(crate) fn examples() -> impl Iterator<Item = Bytes> {
     let others = [
         nested_put("a", 0),
         Kind::DeleteRange(DeleteRangeRequest { key: "a".into(), ..Default::default() }),
@@ -76,7 +76,7 @@ pub fn examples() -> impl Iterator<Item = Bytes> {
 }
 
 /// Replays a whole log, by the rules of etcd 3.5 unless it sets the cluster version.
-pub fn replay(log: &Log) -> Result<Store, Blocked> {
+pub(crate) fn replay(log: &Log) -> Result<Store, Blocked> {
     let backend = Backend { cluster_minor: Some(5), ..Backend::default() };
     Replay::new(Store::new(), &backend, log, Seconds(3)).run(log.entries.values())
 }

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::member::Member;
 
 /// Proposes expirations until the member stops.
-pub async fn expire_keys(member: Arc<Member>) {
+pub(crate) async fn expire_keys(member: Arc<Member>) {
     let mut changes = member.v2_changes.subscribe();
     let mut has_failed = false;
     loop {

@@ -33,10 +33,10 @@ const NAMES: [&str; 14] = [
 ];
 
 /// The effective value of each known parameter.
-pub struct Form(BTreeMap<&'static str, String>);
+pub(crate) struct Form(BTreeMap<&'static str, String>);
 
 /// Reads a body once memory is available. An error is the status and text of the response.
-pub async fn read(
+pub(crate) async fn read(
     headers: &HeaderMap,
     body: Incoming,
     share: &Share,
@@ -71,19 +71,19 @@ pub async fn read(
 }
 
 /// Whether the body is JSON.
-pub fn is_json(headers: &HeaderMap) -> bool {
+pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
 }
 
 /// Decodes percent-encoding.
-pub fn percent_decode(text: &str) -> String {
+pub(crate) fn percent_decode(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 impl Form {
     /// Parses the parameters of a request.
-    pub fn parse(request: &V2Request) -> Self {
+    pub(crate) fn parse(request: &V2Request) -> Self {
         let has_form = matches!(request.method, Method::PUT | Method::POST) && !request.is_json;
         let body = String::from_utf8_lossy(if has_form { &request.body } else { &[] });
         let pairs = body.trim_end_matches(['\r', '\n']).split('&').chain(request.query.split('&'));
@@ -100,18 +100,18 @@ impl Form {
     }
 
     /// Returns a parameter's value.
-    pub fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
         assert!(NAMES.contains(&name), "{name} is not a known parameter");
         self.0.get(name).map(String::as_str)
     }
 
     /// Parses an optional integer parameter.
-    pub fn number(&self, name: &str) -> Result<Option<u64>, ()> {
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, ()> {
         self.text(name).map(|text| text.parse().map_err(drop)).transpose()
     }
 
     /// Parses an optional boolean parameter.
-    pub fn boolean(&self, name: &str) -> Result<Option<bool>, ()> {
+    pub(crate) fn boolean(&self, name: &str) -> Result<Option<bool>, ()> {
         self.text(name).map(|text| parse_bool(text).map_err(drop)).transpose()
     }
 }

@@ -86,7 +86,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 /// Serves a request for `key`.
-pub async fn serve(session: Session, v2_request: &V2Request, key: &str) -> Response<Body> {
+pub(crate) async fn serve(session: Session, v2_request: &V2Request, key: &str) -> Response<Body> {
     let methods = [Method::HEAD, Method::GET, Method::PUT, Method::POST, Method::DELETE];
     if !methods.contains(&v2_request.method) {
         return not_allowed("HEAD, GET, PUT, POST, DELETE");
@@ -199,7 +199,7 @@ fn to_response(member: &Member, result: &V2Response, omit_nodes: bool) -> Respon
 }
 
 /// Adds the v2 index, Raft index, term and cluster ID headers.
-pub fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
+pub(crate) fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
     let (view, headers) = (member.status.view(), response.headers_mut());
     for (name, value) in
         [("x-etcd-index", index), ("x-raft-index", view.commit.0), ("x-raft-term", view.term.0)]
@@ -213,7 +213,7 @@ pub fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
 }
 
 /// Builds the response to a request that the v2 store rejected.
-pub fn rejected(rejection: &V2Error, index: u64) -> Response<Body> {
+pub(crate) fn rejected(rejection: &V2Error, index: u64) -> Response<Body> {
     let status = match rejection.reason {
         V2Reason::KeyNotFound => StatusCode::NOT_FOUND,
         V2Reason::NotFile | V2Reason::DirectoryNotEmpty => StatusCode::FORBIDDEN,
@@ -227,7 +227,7 @@ pub fn rejected(rejection: &V2Error, index: u64) -> Response<Body> {
 }
 
 /// Builds the response to a request that could not be executed.
-pub fn failure(error: &Failure, index: u64) -> Response<Body> {
+pub(crate) fn failure(error: &Failure, index: u64) -> Response<Body> {
     let (code, text) = error.status();
     if *error == Failure::Refused(RequestError::TooLarge) {
         return error_response(StatusCode::PAYLOAD_TOO_LARGE, FIELD, text, index);
@@ -256,7 +256,7 @@ fn error_response(
 }
 
 /// Formats an event as one line of JSON.
-pub fn json(event: &V2Event) -> String {
+pub(crate) fn json(event: &V2Event) -> String {
     let now = now();
     let event = EventJson {
         action: name(event.action()),
@@ -285,7 +285,7 @@ fn node_json(node: &V2Node, now: i64) -> NodeJson {
 }
 
 /// Formats a Unix time as `2026-12-21T05:08:00.123Z`.
-pub fn format_time(millis: i64) -> String {
+pub(crate) fn format_time(millis: i64) -> String {
     match DateTime::from_timestamp_millis(millis) {
         Some(time) if time.year() <= 9999 => format_timestamp(time),
         // RFC 3339 has only four digits for the year.

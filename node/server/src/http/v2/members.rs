@@ -22,7 +22,7 @@ struct Urls {
 }
 
 /// Serves `/v2/members` and `/v2/members/ID`.
-pub async fn serve(session: &Session, request: &V2Request, id: &str) -> Response<Body> {
+pub(crate) async fn serve(session: &Session, request: &V2Request, id: &str) -> Response<Body> {
     let result = match (&request.method, id) {
         (&Method::GET, "") => session.members().await.map(|members| {
             let members: Vec<Value> = members.iter().map(member_json).collect();
@@ -42,7 +42,7 @@ pub async fn serve(session: &Session, request: &V2Request, id: &str) -> Response
 }
 
 /// Lists the client URLs of all members.
-pub async fn machines(session: &Session, request: &V2Request) -> Response<Body> {
+pub(crate) async fn machines(session: &Session, request: &V2Request) -> Response<Body> {
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return not_allowed("GET, HEAD");
     }

@@ -36,7 +36,7 @@ use crate::auth::PasswordCheck;
 use crate::link::Peers;
 use crate::member::Member;
 
-pub use self::expiry::expire_keys;
+pub(crate) use self::expiry::expire_keys;
 
 /// The member and client credentials of one request.
 struct Session {
@@ -54,12 +54,12 @@ struct V2Request {
 }
 
 /// Whether a path belongs to this API.
-pub fn is_v2_path(path: &str) -> bool {
+pub(crate) fn is_v2_path(path: &str) -> bool {
     path == "/v2" || path.starts_with("/v2/")
 }
 
 /// Serves a request. Its body may have up to `limit` bytes, and is read once memory is available.
-pub async fn serve(
+pub(crate) async fn serve(
     (member, peers): (Arc<Member>, Arc<Peers>),
     request: Request<Incoming>,
     remote: Arc<Remote>,

@@ -16,7 +16,7 @@ use super::{Session, V2Request, not_allowed};
 use crate::link::Peers;
 
 /// Serves the `self`, `leader` or `store` statistics.
-pub async fn serve(
+pub(crate) async fn serve(
     session: &Session,
     peers: &Peers,
     request: &V2Request,

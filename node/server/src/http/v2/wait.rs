@@ -41,7 +41,7 @@ struct Waiter {
 }
 
 /// Serves a request with `wait=true`.
-pub async fn serve(session: Session, wait: V2Wait, is_stream: bool) -> Response<Body> {
+pub(crate) async fn serve(session: Session, wait: V2Wait, is_stream: bool) -> Response<Body> {
     // Subscribe before the first check, so that no change is missed.
     let changes = session.member.v2_changes.subscribe();
     let _counted = session.member.v2_counts.begin_wait();

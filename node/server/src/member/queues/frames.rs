@@ -18,7 +18,7 @@ const PREFIX: usize = 5;
 
 /// A part of a stream that is written at once.
 #[derive(Debug)]
-pub struct Chunk {
+pub(crate) struct Chunk {
     pub content: Content,
     /// The size for the hub's flow control, which excludes gRPC prefixes.
     pub weight: usize,
@@ -28,14 +28,14 @@ pub struct Chunk {
 
 /// The content of a chunk.
 #[derive(Debug)]
-pub enum Content {
+pub(crate) enum Content {
     Bytes(Bytes),
     /// A message with values to load, which is encoded when the client is ready for it.
     Lazy(Box<Message>),
 }
 
 /// Encodes messages as gRPC frames.
-pub fn chunks<'a>(messages: impl Iterator<Item = &'a Message> + Clone) -> Vec<Chunk> {
+pub(crate) fn chunks<'a>(messages: impl Iterator<Item = &'a Message> + Clone) -> Vec<Chunk> {
     let size = |message: &Message| {
         let long = |event: &&Bytes| event.len() >= MIN_SHARED_BYTES;
         let shared: usize = message.segments().iter().filter(long).map(Bytes::len).sum();

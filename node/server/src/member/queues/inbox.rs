@@ -36,7 +36,7 @@ use std::time::{Duration, Instant};
 use quorate_core::member::Urgency;
 
 /// A bounded queue with one receiver.
-pub struct Inbox<T> {
+pub(crate) struct Inbox<T> {
     state: Mutex<State<T>>,
     arrived: Condvar,
     limit: usize,
@@ -72,7 +72,7 @@ enum Receiver {
 
 /// Which items wake the receiver, in addition to immediate ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WakeOn {
+pub(crate) struct WakeOn {
     /// If false, batched items stay queued until [`Inbox::take`] times out.
     pub batched: bool,
     pub deferred: bool,
@@ -80,19 +80,19 @@ pub struct WakeOn {
 
 impl WakeOn {
     /// Wakes on every item.
-    pub const ANY: Self = Self { batched: true, deferred: true };
+    pub(crate) const ANY: Self = Self { batched: true, deferred: true };
 }
 
 /// The duty to do a sleeping receiver's work. The holder must finish with [`Sleeper::leave`],
 /// [`Sleeper::release`] or [`Sleeper::wake`].
 #[must_use]
-pub struct Sleeper<'a, T>(&'a Inbox<T>);
+pub(crate) struct Sleeper<'a, T>(&'a Inbox<T>);
 
 impl<T> Sleeper<'_, T> {
     /// Lets the receiver keep sleeping until `until` or an item in `wake_on`. Returns false if
     /// there is already more work.
     #[must_use]
-    pub fn leave(&self, until: Instant, wake_on: WakeOn) -> bool {
+    pub(crate) fn leave(&self, until: Instant, wake_on: WakeOn) -> bool {
         let mut state = self.0.lock();
         // It may have timed out meanwhile.
         let Receiver::Inline(deadline) = state.receiver else { return true };
@@ -108,7 +108,7 @@ impl<T> Sleeper<'_, T> {
     }
 
     /// Lets the receiver keep sleeping until its own deadline, or wakes it if there is more work.
-    pub fn release(self) {
+    pub(crate) fn release(self) {
         let mut state = self.0.lock();
         match state.receiver {
             Receiver::Inline(deadline) if !state.should_wake(WakeOn::ANY) => {
@@ -120,7 +120,7 @@ impl<T> Sleeper<'_, T> {
     }
 
     /// Wakes the receiver to do the remaining work.
-    pub fn wake(self) {
+    pub(crate) fn wake(self) {
         self.0.wake(self.0.lock());
     }
 }
@@ -148,7 +148,7 @@ impl<T> State<T> {
 
 /// Whether the receiver can expect more items.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum InboxState {
+pub(crate) enum InboxState {
     Open,
     /// The inbox was closed, and all items are taken.
     Closed,
@@ -156,11 +156,11 @@ pub enum InboxState {
 
 /// The inbox is full, or closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rejected;
+pub(crate) struct Rejected;
 
 impl<T> Inbox<T> {
     /// Creates an inbox that rejects offers while `limit` offered items are queued.
-    pub fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         let (immediate, batched) = (Vec::new(), Vec::new());
         let receiver = Receiver::Awake;
         let state = State {
@@ -175,7 +175,7 @@ impl<T> Inbox<T> {
     }
 
     /// Queues a client's item, unless the inbox is full or closed.
-    pub fn offer(&self, item: T, urgency: Urgency) -> Result<(), Rejected> {
+    pub(crate) fn offer(&self, item: T, urgency: Urgency) -> Result<(), Rejected> {
         if self.offer_without_wake(item, urgency)? {
             self.try_claim().into_iter().for_each(Sleeper::wake);
         }
@@ -184,7 +184,7 @@ impl<T> Inbox<T> {
 
     /// Like `offer`, but without a wakeup. If it returns true, the sender must call
     /// [`Inbox::try_claim`].
-    pub fn offer_without_wake(&self, item: T, urgency: Urgency) -> Result<bool, Rejected> {
+    pub(crate) fn offer_without_wake(&self, item: T, urgency: Urgency) -> Result<bool, Rejected> {
         let mut state = self.lock();
         if state.closed || state.offered.immediate + state.offered.batched >= self.limit {
             return Err(Rejected);
@@ -198,12 +198,12 @@ impl<T> Inbox<T> {
     }
 
     /// Claims the receiver's work, if it is asleep despite items that should wake it.
-    pub fn try_claim(&self) -> Option<Sleeper<'_, T>> {
+    pub(crate) fn try_claim(&self) -> Option<Sleeper<'_, T>> {
         self.claim(self.lock())
     }
 
     /// Queues an immediate item regardless of the limit. Drops it if the inbox is closed.
-    pub fn push(&self, item: T) {
+    pub(crate) fn push(&self, item: T) {
         let mut state = self.lock();
         if !state.closed {
             state.add(item, Urgency::Immediate);
@@ -214,7 +214,7 @@ impl<T> Inbox<T> {
     /// Like `push`, but the first `max` items of a sleeping receiver do not wake it. If it returns
     /// true, the sender must arrange a call of [`Inbox::try_claim`].
     #[must_use]
-    pub fn push_without_wake(&self, item: T, max: usize) -> bool {
+    pub(crate) fn push_without_wake(&self, item: T, max: usize) -> bool {
         let mut state = self.lock();
         if state.closed {
             return false;
@@ -228,7 +228,7 @@ impl<T> Inbox<T> {
     }
 
     /// Queues items, and claims the receiver's work instead of waking it.
-    pub fn push_and_claim(
+    pub(crate) fn push_and_claim(
         &self,
         items: impl IntoIterator<Item = (T, Urgency)>,
     ) -> Option<Sleeper<'_, T>> {
@@ -241,7 +241,7 @@ impl<T> Inbox<T> {
     }
 
     /// Queues several immediate items with one wakeup.
-    pub fn push_all(&self, mut items: Vec<T>) {
+    pub(crate) fn push_all(&self, mut items: Vec<T>) {
         if items.is_empty() {
             return;
         }
@@ -253,7 +253,7 @@ impl<T> Inbox<T> {
     }
 
     /// Stops accepting items. Queued ones can still be taken.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
         self.wake(state);
@@ -262,18 +262,23 @@ impl<T> Inbox<T> {
     /// Sleeps until an item in `wake_on` arrives, the inbox closes or `until` passes, and takes all
     /// items. Batched items stay queued unless `wake_on` includes them or the wait timed out.
     /// `into` must be empty; its allocation is reused for the next batch.
-    pub fn take(&self, into: &mut Vec<T>, until: Option<Instant>, wake_on: WakeOn) -> InboxState {
+    pub(crate) fn take(
+        &self,
+        into: &mut Vec<T>,
+        until: Option<Instant>,
+        wake_on: WakeOn,
+    ) -> InboxState {
         let (state, timed_out) = self.sleep(until, wake_on);
         Self::drain(state, into, wake_on.batched || timed_out)
     }
 
     /// Sleeps like [`Inbox::take`], and takes nothing.
-    pub fn wait(&self, until: Option<Instant>, wake_on: WakeOn) {
+    pub(crate) fn wait(&self, until: Option<Instant>, wake_on: WakeOn) {
         drop(self.sleep(until, wake_on));
     }
 
     /// Takes the queued items without waiting, including batched ones if `batched` is set.
-    pub fn try_take(&self, into: &mut Vec<T>, batched: bool) -> InboxState {
+    pub(crate) fn try_take(&self, into: &mut Vec<T>, batched: bool) -> InboxState {
         Self::drain(self.lock(), into, batched)
     }
 

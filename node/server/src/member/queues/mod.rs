@@ -6,7 +6,7 @@
 //! ```
 
 mod frames;
-pub mod inbox;
-pub mod responses;
-pub mod stream;
-pub mod waiters;
+pub(crate) mod inbox;
+pub(crate) mod responses;
+pub(crate) mod stream;
+pub(crate) mod waiters;

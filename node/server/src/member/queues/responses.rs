@@ -29,24 +29,24 @@ use crate::supervisor::fail_with;
 type Delivery = (oneshot::Sender<Reply>, Reply);
 
 /// The results waiting for the delivery task.
-pub struct ReplyQueue {
+pub(crate) struct ReplyQueue {
     /// `Some` from the write of a byte until the task has read it.
     deliveries: Mutex<Option<Vec<Delivery>>>,
     wakeup: PipeWriter,
 }
 
 /// The delivery task's end of the pipe.
-pub struct Wakeup(PipeReader);
+pub(crate) struct Wakeup(PipeReader);
 
 impl ReplyQueue {
-    pub fn new() -> io::Result<(Self, Wakeup)> {
+    pub(crate) fn new() -> io::Result<(Self, Wakeup)> {
         let (reader, wakeup) = io::pipe()?;
         Ok((Self { deliveries: Mutex::default(), wakeup }, Wakeup(reader)))
     }
 
     /// Queues any results, and wakes the task. Writes a byte only for the first call, because the
     /// task takes them all at once.
-    pub fn put(&self, replies: Vec<Delivery>) {
+    pub(crate) fn put(&self, replies: Vec<Delivery>) {
         let mut deliveries = self.lock();
         let was_empty = deliveries.is_none();
         deliveries.get_or_insert_default().extend(replies);
@@ -58,7 +58,7 @@ impl ReplyQueue {
     }
 
     /// Delivers results until the runtime shuts down, and calls `on_wakeup` after each batch.
-    pub async fn deliver(&self, wakeup: Wakeup, on_wakeup: impl Fn()) {
+    pub(crate) async fn deliver(&self, wakeup: Wakeup, on_wakeup: impl Fn()) {
         let mut wakeup = Receiver::from_owned_fd(wakeup.0.into()).unwrap_or_else(|error| {
             fail_with(ErrorKind::System.wrap("cannot wait for responses", error));
         });

@@ -37,7 +37,7 @@ use crate::responses::{FailureMode, Pieces, Ticket, framed};
 const NOTIFY_BYTES: usize = MIN_QUEUE_BYTES / 2;
 
 /// The queue of one stream.
-pub struct StreamQueue {
+pub(crate) struct StreamQueue {
     state: Mutex<State>,
     /// The number of events in all queues, for metrics.
     pending: Arc<AtomicU64>,
@@ -61,12 +61,12 @@ struct State {
 
 impl StreamQueue {
     /// Creates an empty queue that counts its events in `pending`.
-    pub fn new(pending: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(pending: Arc<AtomicU64>) -> Self {
         Self { state: Mutex::default(), pending }
     }
 
     /// Queues messages and wakes the client's task. Returns the weight read since the last report.
-    pub fn put<'a>(&self, messages: impl Iterator<Item = &'a Message> + Clone) -> usize {
+    pub(crate) fn put<'a>(&self, messages: impl Iterator<Item = &'a Message> + Clone) -> usize {
         // Encode before locking, to avoid blocking the client's task.
         let chunks = frames::chunks(messages);
         self.pending.fetch_add(events(&chunks), Ordering::Relaxed);
@@ -81,14 +81,14 @@ impl StreamQueue {
     }
 
     /// Closes the stream after the queued chunks. The first status wins.
-    pub fn end(&self, status: Status) {
+    pub(crate) fn end(&self, status: Status) {
         let mut state = self.lock();
         state.end.get_or_insert(status);
         wake(state);
     }
 
     /// Lets compaction remove the values that are still to be loaded. Returns whether any were pinned.
-    pub fn unpin(&self) -> bool {
+    pub(crate) fn unpin(&self) -> bool {
         let mut state = self.lock();
         let mut pins = std::mem::take(&mut state.pins);
         for chunk in &mut state.chunks {
@@ -158,7 +158,7 @@ fn wake(mut state: MutexGuard<'_, State>) {
 }
 
 /// The response body of a watch stream. Dropping it closes the stream.
-pub struct WatchBody {
+pub(crate) struct WatchBody {
     member: Arc<Member>,
     stream: StreamId,
     queue: Arc<StreamQueue>,
@@ -170,16 +170,16 @@ pub struct WatchBody {
 }
 
 impl WatchBody {
-    pub fn new(member: Arc<Member>, stream: StreamId, queue: Arc<StreamQueue>) -> Self {
+    pub(crate) fn new(member: Arc<Member>, stream: StreamId, queue: Arc<StreamQueue>) -> Self {
         Self { member, stream, queue, client: None, loading: None }
     }
 
-    pub fn for_client(mut self, listener: AbortHandle, ticket: Arc<Ticket>) -> Self {
+    pub(crate) fn for_client(mut self, listener: AbortHandle, ticket: Arc<Ticket>) -> Self {
         self.client = Some((listener, ticket));
         self
     }
 
-    pub fn into_body(self) -> Body {
+    pub(crate) fn into_body(self) -> Body {
         Body::new(self.map_err(|never| match never {}))
     }
 
@@ -283,7 +283,7 @@ impl Drop for WatchBody {
 }
 
 /// Encodes a status as gRPC trailers.
-pub fn trailers(status: &Status) -> http::HeaderMap {
+pub(crate) fn trailers(status: &Status) -> http::HeaderMap {
     let mut trailers = http::HeaderMap::new();
     // If the message is not a valid header value, send only a code.
     if let Err(status) = status.add_header(&mut trailers) {

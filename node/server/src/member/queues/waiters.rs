@@ -21,7 +21,7 @@ const MAX_VIA_PIPE: usize = 4;
 
 /// The context in which a request is completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RunContext {
+pub(crate) enum RunContext {
     /// A client's task, which can wake other tasks without a system call.
     Client,
     /// Any other thread.
@@ -29,12 +29,12 @@ pub enum RunContext {
 }
 
 /// A result, and the key-values that it omits.
-pub type Reply = (RequestOutcome, Option<Box<OmittedPairs>>);
+pub(crate) type Reply = (RequestOutcome, Option<Box<OmittedPairs>>);
 
 type Table = router::Waiters<oneshot::Sender<Reply>>;
 
 /// The pending requests of one member process.
-pub struct Waiters {
+pub(crate) struct Waiters {
     table: Mutex<Table>,
     /// The member ID and boot number in this process's request IDs.
     process: (NodeId, u64),
@@ -46,7 +46,7 @@ pub struct Waiters {
 }
 
 /// A pending request. Dropping it removes it from the table.
-pub struct PendingRequest<'a> {
+pub(crate) struct PendingRequest<'a> {
     id: RequestId,
     is_complete: bool,
     receiver: oneshot::Receiver<Reply>,
@@ -57,7 +57,7 @@ pub struct PendingRequest<'a> {
 
 impl Waiters {
     /// Creates an empty table. `boot` identifies this start of the member.
-    pub fn new(member: NodeId, boot: u64, replies: ReplyQueue) -> Self {
+    pub(crate) fn new(member: NodeId, boot: u64, replies: ReplyQueue) -> Self {
         let table = Mutex::new(Table::new(member, boot, WaitLimits::DEFAULT));
         Self {
             table,
@@ -70,27 +70,27 @@ impl Waiters {
 
     /// Returns the first input for consensus, which determines how far this member must apply to be
     /// ready.
-    pub fn catch_up(&self) -> Option<Input> {
+    pub(crate) fn catch_up(&self) -> Option<Input> {
         self.lock().catch_up()
     }
 
     /// Whether this process received the request.
-    pub fn is_own(&self, id: RequestId) -> bool {
+    pub(crate) fn is_own(&self, id: RequestId) -> bool {
         (id.member, id.boot) == self.process
     }
 
     /// Whether the member has caught up since it started.
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Relaxed)
     }
 
     /// Returns how many more requests the table accepts.
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.lock().remaining_capacity()
     }
 
     /// Registers a request with a command of `bytes` bytes. Fails if the table is full.
-    pub fn begin(&self, bytes: usize) -> Result<PendingRequest<'_>, Unavailable> {
+    pub(crate) fn begin(&self, bytes: usize) -> Result<PendingRequest<'_>, Unavailable> {
         let (sender, receiver) = oneshot::channel();
         let mut table = self.lock();
         let id = table.id();
@@ -100,7 +100,7 @@ impl Waiters {
     }
 
     /// Waits until the member is ready. Fails if too many requests are waiting.
-    pub async fn ready(&self) -> Result<(), Unavailable> {
+    pub(crate) async fn ready(&self) -> Result<(), Unavailable> {
         let Some(mut pending) = self.begin_until_ready()? else { return Ok(()) };
         match pending.wait().await {
             RequestOutcome::Ready => Ok(()),
@@ -115,7 +115,7 @@ impl Waiters {
     }
 
     /// Rejects the requests that wait for readiness, if `state` prevents it.
-    pub fn set_space_state(&self, state: SpaceState) {
+    pub(crate) fn set_space_state(&self, state: SpaceState) {
         let rejections = self.lock().set_space_state(state);
         self.complete(rejections);
     }
@@ -132,17 +132,21 @@ impl Waiters {
     }
 
     /// Completes pending requests. Unknown IDs were abandoned or belong to another member.
-    pub fn complete(&self, results: Vec<(RequestId, RequestOutcome)>) {
+    pub(crate) fn complete(&self, results: Vec<(RequestId, RequestOutcome)>) {
         self.complete_from(RunContext::Thread, results);
     }
 
     /// Completes pending requests from the given context.
-    pub fn complete_from(&self, context: RunContext, results: Vec<(RequestId, RequestOutcome)>) {
+    pub(crate) fn complete_from(
+        &self,
+        context: RunContext,
+        results: Vec<(RequestId, RequestOutcome)>,
+    ) {
         self.complete_omitting(context, results, Vec::new());
     }
 
     /// Completes pending requests whose results may omit key-values.
-    pub fn complete_omitting(
+    pub(crate) fn complete_omitting(
         &self,
         context: RunContext,
         results: Vec<(RequestId, RequestOutcome)>,
@@ -170,22 +174,22 @@ impl Waiters {
     }
 
     /// Delivers queued results until the runtime shuts down, and calls `on_wakeup` after each batch.
-    pub async fn deliver(&self, wakeup: Wakeup, on_wakeup: impl Fn()) {
+    pub(crate) async fn deliver(&self, wakeup: Wakeup, on_wakeup: impl Fn()) {
         self.replies.deliver(wakeup, on_wakeup).await;
     }
 
     /// Wakes the delivery task, even without results.
-    pub fn wake_delivery(&self) {
+    pub(crate) fn wake_delivery(&self) {
         self.replies.put(Vec::new());
     }
 
     /// Returns the number of pending requests.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.lock().len()
     }
 
     /// Rejects new requests and fails the pending ones, at shutdown.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         let waiting = self.lock().stop();
         // `PendingRequest::wait` reports a dropped sender as `Stopped`.
         waiting.for_each(drop);
@@ -193,7 +197,7 @@ impl Waiters {
     }
 
     /// Waits until the member stops. Streams need this, because they may be idle for a long time.
-    pub async fn stopped(&self) {
+    pub(crate) async fn stopped(&self) {
         // This fails only if the member was dropped.
         let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
     }
@@ -204,12 +208,12 @@ impl Waiters {
 }
 
 impl PendingRequest<'_> {
-    pub fn id(&self) -> RequestId {
+    pub(crate) fn id(&self) -> RequestId {
         self.id
     }
 
     /// Waits for the result, which arrives once. This is cancel-safe.
-    pub async fn wait(&mut self) -> RequestOutcome {
+    pub(crate) async fn wait(&mut self) -> RequestOutcome {
         let result = (&mut self.receiver).await;
         self.is_complete = true;
         let (result, omitted) =

@@ -70,7 +70,7 @@ const EVICT_BUDGET: usize = 1000;
 const EVICT_PAUSE: Duration = Duration::from_millis(1);
 
 /// The apply state, which one thread at a time uses.
-pub struct ApplyThread {
+pub(crate) struct ApplyThread {
     /// The rows of the next backend batch.
     pub image: Image,
     pub member: Arc<Member>,
@@ -103,7 +103,7 @@ pub struct ApplyThread {
 }
 
 /// A task for the apply thread.
-pub enum Work {
+pub(crate) enum Work {
     /// Committed entries.
     Apply(Vec<Entry>),
     /// A received snapshot, which replaces the store.
@@ -122,7 +122,7 @@ enum Reason {
 }
 
 /// The handle through which consensus submits work.
-pub struct ApplyHandle {
+pub(crate) struct ApplyHandle {
     work: Arc<Inbox<Work>>,
     /// Weak, so that the storage thread exits after the apply thread.
     thread: Weak<Mutex<ApplyThread>>,
@@ -130,13 +130,13 @@ pub struct ApplyHandle {
 
 impl ApplyHandle {
     /// Creates the handle for a thread that has yet to [`run`].
-    pub fn new(thread: &Arc<Mutex<ApplyThread>>) -> Self {
+    pub(crate) fn new(thread: &Arc<Mutex<ApplyThread>>) -> Self {
         let work = Arc::clone(&thread.lock().unwrap_or_else(PoisonError::into_inner).work);
         Self { work, thread: Arc::downgrade(thread) }
     }
 
     /// Submits the work of one consensus round. A snapshot is installed before the entries.
-    pub fn submit(&self, install: Option<LogId>, entries: Vec<Entry>, context: RunContext) {
+    pub(crate) fn submit(&self, install: Option<LogId>, entries: Vec<Entry>, context: RunContext) {
         if install.is_none() && !entries.is_empty() && can_apply_inline(&entries) {
             return self.apply_brief(entries, context);
         }
@@ -157,13 +157,13 @@ impl ApplyHandle {
     }
 
     /// Signals that no more work will come.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.work.close();
     }
 }
 
 /// Runs until the inbox is closed and empty, then flushes the remaining rows.
-pub fn run(thread: &Mutex<ApplyThread>) {
+pub(crate) fn run(thread: &Mutex<ApplyThread>) {
     let lock = || thread.lock().unwrap_or_else(PoisonError::into_inner);
     let work = Arc::clone(&lock().work);
     loop {

@@ -16,18 +16,18 @@ const MAX_QUEUED: usize = 6;
 
 /// The WAL thread's handle to the closing thread.
 #[derive(Debug)]
-pub struct Closer(SyncSender<File>);
+pub(crate) struct Closer(SyncSender<File>);
 
 impl Closer {
     /// Starts the thread, which exits when the handle is dropped.
-    pub fn start() -> Result<Self, Error> {
+    pub(crate) fn start() -> Result<Self, Error> {
         let (files, received) = sync_channel(MAX_QUEUED);
         spawn("close", move || received.into_iter().for_each(drop))?;
         Ok(Self(files))
     }
 
     /// Closes a file in the background, or immediately if the queue is full.
-    pub fn close(&self, file: File) {
+    pub(crate) fn close(&self, file: File) {
         drop(self.0.try_send(file));
     }
 }

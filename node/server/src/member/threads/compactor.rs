@@ -20,7 +20,7 @@ const HASH_PAUSE: Duration = Duration::from_millis(1);
 const PINNED_PAUSE: Duration = Duration::from_millis(100);
 
 /// The progress and schedule of a compaction.
-pub struct Compactor {
+pub(crate) struct Compactor {
     /// When the next step of removal is due.
     sweep_due: Option<Instant>,
     /// When the current removal started.
@@ -37,7 +37,7 @@ pub struct Compactor {
 
 /// The outcome of one step.
 #[derive(Clone, Copy)]
-pub enum Step {
+pub(crate) enum Step {
     /// Part of the keyspace was hashed.
     Hashed,
     /// The store has removed its history up to revision `removed`.
@@ -48,7 +48,7 @@ pub enum Step {
 
 impl Compactor {
     /// The first step is due immediately, because a restart may have interrupted a compaction.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let started = Instant::now();
         Self {
             sweep_due: Some(started),
@@ -59,21 +59,21 @@ impl Compactor {
         }
     }
 
-    pub fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         self.sweep_due
     }
 
-    pub fn schedule(&mut self, due: Option<Instant>) {
+    pub(crate) fn schedule(&mut self, due: Option<Instant>) {
         self.sweep_due = due;
     }
 
     /// Starts over with a store from a snapshot, which may be in the middle of a compaction.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         (self.sweep_due, self.is_finished) = (Some(Instant::now()), false);
     }
 
     /// Starts if the store has compacted history and no removal is running.
-    pub fn start_if_needed(&mut self, store: &mut Store) {
+    pub(crate) fn start_if_needed(&mut self, store: &mut Store) {
         if self.is_finished && store.has_pending_compaction() {
             self.is_finished = false;
             self.sweep_due = Some(Instant::now());
@@ -84,7 +84,7 @@ impl Compactor {
     }
 
     /// Runs one step, and adds its backend deletions to `image`.
-    pub fn step(&mut self, member: &Member, image: &mut Image) -> Step {
+    pub(crate) fn step(&mut self, member: &Member, image: &mut Image) -> Step {
         let usable = member.space.usable_for_data();
         let mut store = member.store_mut();
         if store.hash_compaction(SWEEP_BUDGET) {
@@ -118,7 +118,7 @@ impl Compactor {
     }
 
     /// Returns the delay after `step`, or `None` if no work is left.
-    pub fn pause(&self, step: Step) -> Option<Duration> {
+    pub(crate) fn pause(&self, step: Step) -> Option<Duration> {
         match step {
             Step::Hashed => Some(HASH_PAUSE),
             Step::Swept { left: Left::More, .. } => Some(SWEEP_PAUSE),

@@ -47,7 +47,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(1);
 const MAX_INLINE_ROUNDS: usize = 4;
 
 /// The threads that execute the outputs of consensus.
-pub struct Downstream {
+pub(crate) struct Downstream {
     /// The WAL thread.
     pub writes: Arc<Inbox<Write>>,
     /// The apply thread.
@@ -57,7 +57,7 @@ pub struct Downstream {
 }
 
 /// Runs the core's `Consensus` and dispatches its outputs. One thread at a time uses it.
-pub struct Driver {
+pub(crate) struct Driver {
     consensus: Consensus,
     downstream: Downstream,
     /// The other members.
@@ -73,7 +73,7 @@ pub struct Driver {
 }
 
 /// Runs until the inbox is closed and empty, then closes the downstream inboxes.
-pub fn run(member: &Member, driver: &Mutex<Driver>) {
+pub(crate) fn run(member: &Member, driver: &Mutex<Driver>) {
     let _close = CloseOnDrop(driver);
     loop {
         let (until, wake_on) = lock(driver).next_wakeup();
@@ -86,7 +86,7 @@ pub fn run(member: &Member, driver: &Mutex<Driver>) {
 
 /// Runs rounds in place of the sleeping consensus thread. Wakes it if the driver is busy or work
 /// remains.
-pub fn run_inline(
+pub(crate) fn run_inline(
     member: &Member,
     driver: &Mutex<Driver>,
     thread: Sleeper<'_, Input>,
@@ -105,7 +105,7 @@ pub fn run_inline(
 
 /// Reports a peer as down, for the next tick to act on. If a message from that peer is still in the
 /// inbox, it cancels the report, and the next refused redial repeats it.
-pub fn report_down(driver: &Mutex<Driver>, peer: NodeId) {
+pub(crate) fn report_down(driver: &Mutex<Driver>, peer: NodeId) {
     lock(driver).consensus.report_down(peer);
 }
 
@@ -113,22 +113,22 @@ pub fn report_down(driver: &Mutex<Driver>, peer: NodeId) {
 /// wakes that thread instead.
 #[must_use]
 #[derive(Default)]
-pub struct DueRound<'a>(Option<&'a Member>);
+pub(crate) struct DueRound<'a>(Option<&'a Member>);
 
 impl<'a> DueRound<'a> {
     /// Queues a client's request without waking the consensus thread.
-    pub fn offer(member: &'a Member, input: Input) -> Result<Self, Rejected> {
+    pub(crate) fn offer(member: &'a Member, input: Input) -> Result<Self, Rejected> {
         let urgency = Urgency::of(&input);
         Ok(Self(member.inbox.offer_without_wake(input, urgency)?.then_some(member)))
     }
 
     /// Merges another request's round into this one.
-    pub fn join(&mut self, mut other: Self) {
+    pub(crate) fn join(&mut self, mut other: Self) {
         self.0 = other.0.take().or(self.0);
     }
 
     /// Lets concurrent requests join, then runs the round unless another thread already has.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         if let Some(member) = self.0 {
             after_other_requests().await;
             self.0 = None;
@@ -165,7 +165,7 @@ impl Drop for Driver {
 
 impl Driver {
     /// Creates the driver of a newly started member.
-    pub fn new(
+    pub(crate) fn new(
         id: NodeId,
         consensus: Consensus,
         downstream: Downstream,

@@ -45,7 +45,7 @@ const STREAM_QUEUE_BYTES: usize = 2 << 20;
 /// The combined limit of all stream queues.
 const TOTAL_QUEUE_BYTES: usize = 64 << 20;
 /// The minimum limit per stream, however many there are.
-pub const MIN_QUEUE_BYTES: usize = 32 << 10;
+pub(crate) const MIN_QUEUE_BYTES: usize = 32 << 10;
 /// The number of requests that a client may send without reading responses before its stream is
 /// closed.
 const MAX_UNREAD_REQUESTS: usize = 16_384;
@@ -65,7 +65,7 @@ const MAX_INLINE_WATCHERS: usize = 256;
 
 /// A task for the hub thread.
 #[derive(Clone)]
-pub enum HubTask {
+pub(crate) enum HubTask {
     /// Opens a stream with its queue, whether it requires a leader, and its client.
     Open(StreamId, Arc<StreamQueue>, bool, Subject),
     /// An input for the hub.
@@ -77,7 +77,7 @@ pub enum HubTask {
 }
 
 /// The hub's interface for other threads.
-pub struct Watchers {
+pub(crate) struct Watchers {
     pub inbox: Inbox<HubTask>,
     backlog: Mutex<Backlog>,
     /// The number of events sent.
@@ -92,7 +92,7 @@ pub struct Watchers {
 }
 
 impl Watchers {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             inbox: Inbox::new(INBOX_LIMIT),
             backlog: Mutex::new(Backlog::new(BACKLOG_BYTES)),
@@ -106,7 +106,7 @@ impl Watchers {
 
     /// Queues applied changes. If it returns true, the caller must wake the delivery task.
     #[must_use]
-    pub fn publish(&self, changes: WatchInput, omitted: OmittedPrevious) -> bool {
+    pub(crate) fn publish(&self, changes: WatchInput, omitted: OmittedPrevious) -> bool {
         if !omitted.is_empty() {
             self.inbox.push(HubTask::Omitted(omitted));
         }
@@ -118,7 +118,7 @@ impl Watchers {
     }
 
     /// Delivers the changes that [`Self::publish`] has left to the delivery task, if any.
-    pub fn run_inline(&self) {
+    pub(crate) fn run_inline(&self) {
         let Some(thread) = self.inbox.try_claim() else { return };
         let hub = self.hub.get().and_then(Weak::upgrade);
         if !hub.is_some_and(|hub| hub.try_lock().is_ok_and(|mut hub| hub.run_inline())) {
@@ -139,23 +139,23 @@ impl Watchers {
     }
 
     /// Allocates a stream ID.
-    pub fn next_stream_id(&self) -> StreamId {
+    pub(crate) fn next_stream_id(&self) -> StreamId {
         StreamId(self.last_stream_id.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     /// Locks the backlog of applied changes. Lock order: the store first, then this.
-    pub fn backlog(&self) -> MutexGuard<'_, Backlog> {
+    pub(crate) fn backlog(&self) -> MutexGuard<'_, Backlog> {
         self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closes all streams and rejects new ones.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.inbox.push(HubTask::Input(WatchInput::Stop));
     }
 }
 
 /// Returns the hub's settings. Messages of at least `fragment` bytes may be fragmented (WA-13).
-pub fn settings(
+pub(crate) fn settings(
     identity: Identity,
     progress: Ticks,
     election: Ticks,
@@ -180,7 +180,7 @@ pub fn settings(
 }
 
 /// Runs until the inbox is closed and empty.
-pub fn run(hub: HubThread) {
+pub(crate) fn run(hub: HubThread) {
     let (watchers, hub) = (Arc::clone(&hub.member.watchers), Arc::new(Mutex::new(hub)));
     watchers.hub.get_or_init(|| Arc::downgrade(&hub));
     loop {
@@ -201,7 +201,7 @@ pub fn run(hub: HubThread) {
 }
 
 /// The state of the hub, which one thread at a time uses.
-pub struct HubThread {
+pub(crate) struct HubThread {
     actor: WatchActor,
     member: Arc<Member>,
     queues: HashMap<StreamId, Arc<StreamQueue>>,
@@ -220,7 +220,7 @@ pub struct HubThread {
 }
 
 impl HubThread {
-    pub fn new(settings: Settings, member: Arc<Member>) -> Self {
+    pub(crate) fn new(settings: Settings, member: Arc<Member>) -> Self {
         let store = member.store();
         let hub = Hub::new(settings, store.revision(), store.compact_revision());
         drop(store);

@@ -8,11 +8,11 @@ use crate::supervisor::{fail_with, spawn};
 
 /// A helper thread, which starts with the first load and exits when this is dropped.
 #[derive(Default)]
-pub struct Loader(Option<(Sender<Values>, Receiver<Values>)>);
+pub(crate) struct Loader(Option<(Sender<Values>, Receiver<Values>)>);
 
 impl Loader {
     /// Starts a load. The thread calls `wake` after each load.
-    pub fn load(&mut self, values: Values, wake: impl Fn() + Send + 'static) {
+    pub(crate) fn load(&mut self, values: Values, wake: impl Fn() + Send + 'static) {
         let (requests, _) = self.0.get_or_insert_with(|| {
             let ((requests, requested), (reply, loaded)) = (channel::<Values>(), channel());
             let started = spawn("hub-loader", move || {
@@ -29,7 +29,7 @@ impl Loader {
     }
 
     /// Returns the values of a finished load.
-    pub fn take(&self) -> Option<Values> {
+    pub(crate) fn take(&self) -> Option<Values> {
         self.0.as_ref()?.1.try_recv().ok()
     }
 }

@@ -8,18 +8,18 @@
 //!     +--- receipts, applied and stored indexes, parts of snapshots -+
 //! ```
 
-pub mod apply;
-pub mod backup;
-pub mod closer;
+pub(crate) mod apply;
+pub(crate) mod backup;
+pub(crate) mod closer;
 mod compactor;
-pub mod consensus;
-pub mod hub;
-pub mod loader;
+pub(crate) mod consensus;
+pub(crate) mod hub;
+pub(crate) mod loader;
 mod preallocate;
 mod reclaim;
-pub mod snapshots;
+pub(crate) mod snapshots;
 mod storage;
-pub mod wal;
+pub(crate) mod wal;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -66,7 +66,7 @@ const MAX_QUEUED_BATCHES: usize = 1;
 
 /// Stops the threads when dropped: each finishes the work that the previous one has left. The
 /// supervisor joins them.
-pub struct Threads(Arc<Member>);
+pub(crate) struct Threads(Arc<Member>);
 
 impl Drop for Threads {
     fn drop(&mut self) {
@@ -77,7 +77,7 @@ impl Drop for Threads {
 
 impl Threads {
     /// Starts a member with the state that was read from its disk. Its ports are opened later.
-    pub fn start(
+    pub(crate) fn start(
         config: &Config,
         state: DurableState,
         snap: PathBuf,
@@ -252,12 +252,12 @@ fn settings(config: &Config, state: &DurableState, boot: u64) -> MemberConfig {
 }
 
 /// Returns a random nonzero ID. With 64 bits, collisions are negligible.
-pub fn random_id() -> u64 {
+pub(crate) fn random_id() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 
 /// A member's state, and the open files that hold it.
-pub struct DurableState {
+pub(crate) struct DurableState {
     /// The result of the core's startup planner.
     pub started: Started,
     /// The backend.

@@ -16,14 +16,14 @@ use crate::supervisor::{self, fail_with, spawn};
 
 /// The WAL thread's handle to the preallocator.
 #[derive(Debug)]
-pub struct Preallocator {
+pub(crate) struct Preallocator {
     jobs: Sender<Preallocation>,
     results: Receiver<Preallocated>,
 }
 
 impl Preallocator {
     /// Starts the thread for a WAL directory. It exits when the handle is dropped.
-    pub fn start(directory: &Path, member: Arc<Member>) -> Result<Self, Error> {
+    pub(crate) fn start(directory: &Path, member: Arc<Member>) -> Result<Self, Error> {
         let (jobs, received) = channel();
         let (finished, results) = channel();
         let mut disk = Disk::new(directory);
@@ -39,19 +39,19 @@ impl Preallocator {
     }
 
     /// Queues a job.
-    pub fn submit(&self, order: Preallocation) {
+    pub(crate) fn submit(&self, order: Preallocation) {
         let sent = self.jobs.send(order);
         supervisor::check();
         assert!(sent.is_ok(), "the preallocate thread lives as long as the WAL thread");
     }
 
     /// Returns a finished job's result without waiting.
-    pub fn try_result(&self) -> Option<Preallocated> {
+    pub(crate) fn try_result(&self) -> Option<Preallocated> {
         self.results.try_recv().ok()
     }
 
     /// Waits for a job's result.
-    pub fn wait_for_result(&self) -> Option<Preallocated> {
+    pub(crate) fn wait_for_result(&self) -> Option<Preallocated> {
         let result = self.results.recv().ok();
         supervisor::check();
         result

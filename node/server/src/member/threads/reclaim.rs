@@ -14,7 +14,7 @@ use crate::member::Member;
 use crate::supervisor::spawn;
 
 /// The storage thread's handle to the reclaim thread.
-pub struct Reclaimer {
+pub(crate) struct Reclaimer {
     /// The compact revision of the last reported removal.
     removed: Option<i64>,
     /// Whether the thread has yet to see that removal.
@@ -24,7 +24,7 @@ pub struct Reclaimer {
 
 impl Reclaimer {
     /// Starts the thread.
-    pub fn start(member: &Arc<Member>) -> Result<Self, Error> {
+    pub(crate) fn start(member: &Arc<Member>) -> Result<Self, Error> {
         let (wakeups, woken) = sync_channel(1);
         let member = Arc::clone(member);
         let has_removal = Arc::<AtomicBool>::default();
@@ -34,7 +34,7 @@ impl Reclaimer {
     }
 
     /// Reports a durable batch, which includes the removal up to this compact revision.
-    pub fn notify(&mut self, removed: Option<i64>) {
+    pub(crate) fn notify(&mut self, removed: Option<i64>) {
         if std::mem::replace(&mut self.removed, removed) != removed {
             self.has_removal.store(true, Ordering::SeqCst);
         }

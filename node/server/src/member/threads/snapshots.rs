@@ -29,19 +29,19 @@ use crate::metrics::peers::{Received, Sent};
 use crate::supervisor::fail_with;
 
 /// The bytes of rows in a snapshot chunk.
-pub const CHUNK_BYTES: usize = 256 << 10;
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
 /// The core's snapshotter, shared with the apply thread.
 #[derive(Clone)]
-pub struct Snapshots(Arc<Mutex<Snapshotter>>);
+pub(crate) struct Snapshots(Arc<Mutex<Snapshotter>>);
 
 impl Snapshots {
-    pub fn new(snapshotter: Snapshotter) -> Self {
+    pub(crate) fn new(snapshotter: Snapshotter) -> Self {
         Self(Arc::new(Mutex::new(snapshotter)))
     }
 
     /// Takes the store that was built from a complete incoming snapshot.
-    pub fn take_ready(&self, snapshot: LogId) -> Store {
+    pub(crate) fn take_ready(&self, snapshot: LogId) -> Store {
         self.lock().take_ready(snapshot)
     }
 
@@ -51,7 +51,7 @@ impl Snapshots {
 }
 
 /// The state of the snapshot thread.
-pub struct SnapshotThread {
+pub(crate) struct SnapshotThread {
     /// The snapshots in progress.
     pub snapshots: Snapshots,
     /// The files of incoming snapshots.
@@ -68,7 +68,7 @@ pub struct SnapshotThread {
 }
 
 /// An incoming snapshot, for the metrics.
-pub struct Incoming {
+pub(crate) struct Incoming {
     from: NodeId,
     snapshot: LogId,
     begin: Instant,
@@ -78,7 +78,7 @@ pub struct Incoming {
 
 impl SnapshotThread {
     /// Runs until the inbox is closed and empty.
-    pub fn run(mut self) {
+    pub(crate) fn run(mut self) {
         let mut tasks = Vec::new();
         while self.tasks.take(&mut tasks, None, WakeOn::ANY) == InboxState::Open {
             for task in tasks.drain(..) {

@@ -33,7 +33,7 @@ const MIN_FREE_BYTES: u64 = 256 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the storage thread.
-pub struct StorageThread {
+pub(crate) struct StorageThread {
     pub storage: Storage,
     /// The source from which the store reloads evicted values.
     pub history: Arc<History>,
@@ -55,7 +55,7 @@ pub struct StorageThread {
 }
 
 /// A change to the backend.
-pub enum Task {
+pub(crate) enum Task {
     /// Write these rows.
     Write(Batch),
     /// Replace the backend with a received snapshot. Until then, `history` reads from the snapshot
@@ -65,7 +65,7 @@ pub enum Task {
 
 impl StorageThread {
     /// Runs until the apply thread exits.
-    pub fn run(mut self) {
+    pub(crate) fn run(mut self) {
         let _monitor = self.monitor();
         let mut reclaimer = Reclaimer::start(&self.member).unwrap_or_else(|error| fail_with(error));
         self.sync_recovered();

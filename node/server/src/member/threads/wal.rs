@@ -19,7 +19,7 @@ use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::supervisor::{self, fail_with};
 
 /// The state of the WAL thread.
-pub struct WalThread {
+pub(crate) struct WalThread {
     /// The planner.
     pub wal: Wal,
     /// The files.
@@ -36,7 +36,7 @@ pub struct WalThread {
 
 impl WalThread {
     /// Runs until the inbox is closed and empty.
-    pub fn run(mut self) {
+    pub(crate) fn run(mut self) {
         let mut batch = Vec::new();
         let mut plan = Vec::new();
         while self.writes.take(&mut batch, None, WakeOn::ANY) == InboxState::Open {

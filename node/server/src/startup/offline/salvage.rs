@@ -21,7 +21,6 @@ use crate::startup::load::LAYOUT;
 
 /// The result of [`salvage_stopped`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Salvage {
     /// The keyspace to back up.
     pub store: Store,
@@ -32,7 +31,6 @@ pub struct Salvage {
     /// Whether the WAL ends in an incomplete write, which was ignored.
     pub is_torn: bool,
     /// Whether clients may have seen a higher revision than the store's.
-    #[doc(hidden)]
     pub is_revision_unknown: bool,
 }
 

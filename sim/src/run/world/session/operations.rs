@@ -22,7 +22,7 @@ use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
 
 /// A call that has no response yet.
-pub struct OpenOperation {
+pub(crate) struct OpenOperation {
     number: u32,
     member: usize,
     boot: u64,
@@ -32,7 +32,7 @@ pub struct OpenOperation {
 
 impl OpenOperation {
     /// Shows a request to the invariants, if it concerns keys or leases.
-    pub fn begin(
+    pub(crate) fn begin(
         cluster: &mut Cluster,
         checker: &mut dyn Checker,
         member: usize,
@@ -51,7 +51,7 @@ impl OpenOperation {
     }
 
     /// Shows the result to the invariants, and returns the record.
-    pub fn complete(
+    pub(crate) fn complete(
         self,
         cluster: &mut Cluster,
         checker: &mut dyn Checker,
@@ -65,7 +65,7 @@ impl OpenOperation {
     }
 
     /// Returns the record of a call that was canceled, or whose member crashed.
-    pub fn unanswered(&self) -> Option<Record> {
+    pub(crate) fn unanswered(&self) -> Option<Record> {
         self.record(Outcome::Unknown { why: "no response".to_owned() })
     }
 

@@ -19,7 +19,7 @@ use crate::plan::{Fault, Trigger};
 const UNUSED: &str = "only invariants and faults that lose data query the model";
 
 /// Drops the records that only invariants and history checkers read.
-pub fn forget_past(cluster: &mut Cluster) {
+pub(crate) fn forget_past(cluster: &mut Cluster) {
     drop(cluster.ledger.applied.take_records());
     cluster.ledger.outcomes = CallOutcomes::default();
     cluster.ledger.lease_requests.clear();
@@ -33,7 +33,7 @@ pub fn forget_past(cluster: &mut Cluster) {
 }
 
 /// Observes nothing.
-pub struct Unchecked;
+pub(crate) struct Unchecked;
 
 impl Checker for Unchecked {}
 

@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, record};
 const WHOLE_STREAM: i64 = -1;
 
 #[derive(Default)]
-pub struct Watches {
+pub(crate) struct Watches {
     all: Vec<Watch>,
     streams: BTreeMap<StreamId, Stream>,
 }
@@ -29,7 +29,7 @@ struct Stream {
 }
 
 impl Watches {
-    pub fn on_input(&mut self, cluster: &Cluster, member: usize, input: &WatchInput) {
+    pub(crate) fn on_input(&mut self, cluster: &Cluster, member: usize, input: &WatchInput) {
         let now = history::Micros(cluster.now);
         match input {
             WatchInput::Open { stream, .. } => {
@@ -62,7 +62,7 @@ impl Watches {
         }
     }
 
-    pub fn on_response(&mut self, id: StreamId, response: &WatchResponse, now: Micros) {
+    pub(crate) fn on_response(&mut self, id: StreamId, response: &WatchResponse, now: Micros) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let (id, message) = (response.watch_id, record::watch_message(response, now));
         if response.created {
@@ -79,7 +79,7 @@ impl Watches {
         }
     }
 
-    pub fn take_records(&mut self) -> impl Iterator<Item = Record> {
+    pub(crate) fn take_records(&mut self) -> impl Iterator<Item = Record> {
         self.all.drain(..).map(Record::Watch)
     }
 }

@@ -35,7 +35,7 @@ const LAYOUT: Layout = Layout { segment_size: 8 << 10 };
 
 /// Where a checkpoint goes.
 #[derive(Clone, Copy)]
-pub enum CheckpointTarget {
+pub(crate) enum CheckpointTarget {
     Journal,
     /// To the journal, and then to a table.
     Flushed,
@@ -46,7 +46,7 @@ pub enum CheckpointTarget {
     Snapshot,
 }
 
-pub struct Fixture {
+pub(crate) struct Fixture {
     root: TempDir,
     pub store: Store,
     /// Every key and value that was ever proposed.
@@ -61,7 +61,7 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let root = scratch();
         let data = DataDir::open(root.path(), None).unwrap();
         let (mut disk, mut ops) =
@@ -85,7 +85,7 @@ impl Fixture {
     }
 
     /// Creates a stopped member with a random history.
-    pub fn random(seed: u64) -> Self {
+    pub(crate) fn random(seed: u64) -> Self {
         let (mut member, mut random) = (Self::new(), Random::new(seed));
         let has_auth = !seed.is_multiple_of(3);
         if has_auth {
@@ -150,13 +150,13 @@ impl Fixture {
         PutRequest { key, value, lease, ..Default::default() }
     }
 
-    pub fn put(&mut self, key: &str, value: &str, lease: i64) {
+    pub(crate) fn put(&mut self, key: &str, value: &str, lease: i64) {
         let put = self.request(key, value, lease);
         self.apply(Action::Put(put));
     }
 
     /// Puts a key if it does not exist.
-    pub fn create(&mut self, key: &str, value: &str) {
+    pub(crate) fn create(&mut self, key: &str, value: &str) {
         let put = self.request(key, value, 0);
         let target_union = Some(compare::TargetUnion::Version(0));
         let compare = vec![Compare { key: put.key.clone(), target_union, ..Default::default() }];
@@ -169,7 +169,7 @@ impl Fixture {
         self.apply(Action::DeleteRange(DeleteRangeRequest { key, ..Default::default() }));
     }
 
-    pub fn grant(&mut self, id: i64) {
+    pub(crate) fn grant(&mut self, id: i64) {
         self.apply(Action::LeaseGrant(LeaseGrantRequest { id, ttl: 500 }));
     }
 
@@ -177,7 +177,7 @@ impl Fixture {
         self.apply(Action::Auth(AuthCommand { change: Some(change) }));
     }
 
-    pub fn enable_auth(&mut self) {
+    pub(crate) fn enable_auth(&mut self) {
         let [name, user, role, hashed_password] =
             ["root", "root", "root", "secret"].map(String::from);
         self.auth(Change::UserAdd(AuthUserAddRequest {
@@ -191,7 +191,7 @@ impl Fixture {
     }
 
     /// Grants or revokes a permission for the key `guarded`.
-    pub fn permit(&mut self, grants: bool) {
+    pub(crate) fn permit(&mut self, grants: bool) {
         let (role, key, range_end) = ("dev".into(), "guarded".into(), Bytes::new());
         self.auth(if grants {
             let perm = Some(Permission { key, range_end, perm_type: 0 });
@@ -202,7 +202,7 @@ impl Fixture {
     }
 
     /// Writes the pending entries as one WAL batch.
-    pub fn sync(&mut self) {
+    pub(crate) fn sync(&mut self) {
         if !self.pending.is_empty() {
             self.write_wal(None);
         }
@@ -220,7 +220,7 @@ impl Fixture {
     }
 
     /// Persists the store, and discards the log. Pending entries never reach the WAL.
-    pub fn checkpoint(&mut self, target: CheckpointTarget) {
+    pub(crate) fn checkpoint(&mut self, target: CheckpointTarget) {
         self.image.push(self.store.remove_compacted(30).rows);
         let rows = self.image.take(&self.store).remove(0).rows;
         let storage = self.storage.as_ref().unwrap();
@@ -248,7 +248,7 @@ impl Fixture {
         self.write_wal(Some(self.store.applied()));
     }
 
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.sync();
         self.storage = None;
         // Most of a journal is preallocated, and would only slow the tests down.
@@ -258,12 +258,12 @@ impl Fixture {
         }
     }
 
-    pub fn path(&self, below_member: &str) -> PathBuf {
+    pub(crate) fn path(&self, below_member: &str) -> PathBuf {
         self.root.path().join("member").join(below_member)
     }
 
     /// Changes the first byte of the last occurrence of `text` in a directory.
-    pub fn corrupt(&self, directory: &str, text: &str) {
+    pub(crate) fn corrupt(&self, directory: &str, text: &str) {
         let found = files(&self.path(directory)).into_iter().rev().find_map(|(path, bytes)| {
             Some((bytes.windows(text.len()).rposition(|it| it == text.as_bytes())?, path, bytes))
         });
@@ -272,13 +272,13 @@ impl Fixture {
         fs::write(path, bytes).unwrap();
     }
 
-    pub fn salvage(&self, without_auth: bool) -> Result<Salvage, String> {
+    pub(crate) fn salvage(&self, without_auth: bool) -> Result<Salvage, String> {
         salvage_stopped(&DataDir::open_read_only(self.root.path(), None).unwrap(), without_auth)
     }
 }
 
 /// Backs a store up to `path`, and restores it.
-pub fn round_trip(store: &Store, path: &Path) -> Store {
+pub(crate) fn round_trip(store: &Store, path: &Path) -> Store {
     let (mut backup, mut bytes) = (store.back_up(), Vec::new());
     loop {
         match blocking(|values| backup.step(store, 1 << 20, values)) {
@@ -292,7 +292,7 @@ pub fn round_trip(store: &Store, path: &Path) -> Store {
     Store::restore(&database, Restoration::default()).unwrap()
 }
 
-pub fn key_values(store: &Store) -> BTreeMap<Bytes, KeyValue> {
+pub(crate) fn key_values(store: &Store) -> BTreeMap<Bytes, KeyValue> {
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let Ok(Step::Done(found)) = store.range(&all, None, usize::MAX) else { panic!("unfinished") };
     found.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect()

@@ -19,13 +19,13 @@ use crate::config::Config;
 use crate::error::Error;
 
 /// The file in the data directory that lists the generations which this member may delete.
-pub const RECORD: &str = "member/generations";
-pub const STATE: &str = "member/backup-state";
+pub(crate) const RECORD: &str = "member/generations";
+pub(crate) const STATE: &str = "member/backup-state";
 /// The directory of the segments that wait for their upload.
-pub const SPOOL: &str = "member/backup-backlog";
+pub(crate) const SPOOL: &str = "member/backup-backlog";
 const SPOOL_DRAFT: &str = "segment.new";
 
-pub struct Executor {
+pub(crate) struct Executor {
     pub destination: Destination,
     data_dir: PathBuf,
     /// The file systems of the data and WAL directories.
@@ -33,14 +33,14 @@ pub struct Executor {
 }
 
 impl Executor {
-    pub fn new(config: &Config, destination: Destination) -> Self {
+    pub(crate) fn new(config: &Config, destination: Destination) -> Self {
         let own = config.wal_dir.iter().chain([&config.data_dir]);
         let own_devices = own.flat_map(fs::metadata).map(|metadata| metadata.dev()).collect();
         Self { destination, data_dir: config.data_dir.clone(), own_devices }
     }
 
     /// Returns the segments that earlier processes have saved.
-    pub fn list_spool(&self) -> Result<Vec<SpoolFile>, Error> {
+    pub(crate) fn list_spool(&self) -> Result<Vec<SpoolFile>, Error> {
         let directory = self.data_dir.join(SPOOL);
         let list = || {
             let mut files = Vec::new();
@@ -58,12 +58,12 @@ impl Executor {
     }
 
     /// Measures the disk that holds the spool.
-    pub fn data_disk(&self, space: &Space) -> Disk {
+    pub(crate) fn data_disk(&self, space: &Space) -> Disk {
         let ([DiskSpace { merging, .. }, _], store_bytes) = space.usage();
         disk(DiskSpace { merging, ..measure(&self.data_dir.join("member")) }, store_bytes)
     }
 
-    pub async fn execute(&self, task: Task, store_bytes: u64) -> io::Result<Response> {
+    pub(crate) async fn execute(&self, task: Task, store_bytes: u64) -> io::Result<Response> {
         match task {
             Task::Request(Request::Put(upload), timeout) => {
                 self.put(&upload, timeout, store_bytes).await?;

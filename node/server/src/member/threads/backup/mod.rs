@@ -39,7 +39,7 @@ use crate::supervisor::{self, spawn};
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The archiver, as the member's threads share it.
-pub struct Backup {
+pub(crate) struct Backup {
     archiver: Mutex<Coordinator>,
     events: Sender<Event>,
     started: Instant,
@@ -61,14 +61,14 @@ enum Event {
 
 impl Backup {
     /// Passes on the entries that `step` finished. The store must still be locked.
-    pub fn on_applied(&self, store: &Store, entries: &[Entry], step: &AppliedStep) {
+    pub(crate) fn on_applied(&self, store: &Store, entries: &[Entry], step: &AppliedStep) {
         if self.archiver.lock().on_applied(store, entries, step, now(self.started)) {
             let _ = self.events.send(Event::Wake); // The thread exits early if the member fails.
         }
     }
 
     /// Makes the thread upload the last entries and exit.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.archiver.lock().shut_down(now(self.started));
         self.is_stopping.store(true, Ordering::Release);
         self.progress.notify_all();
@@ -77,7 +77,7 @@ impl Backup {
 
     /// Call it before queueing a backend batch. The earlier ones become urgent, because apply would
     /// soon wait for them. So does this one if something waits for it.
-    pub fn on_batch(&self, applied: Index, is_awaited: bool) {
+    pub(crate) fn on_batch(&self, applied: Index, is_awaited: bool) {
         let previous = self.last_batch.swap(applied.0, Ordering::Relaxed);
         let urgent = if is_awaited { applied.0 } else { previous };
         let _archiver = self.archiver.lock();
@@ -86,12 +86,12 @@ impl Backup {
     }
 
     /// Whether the storage thread is in [`Self::wait_for_entries`].
-    pub fn holds_batch(&self) -> bool {
+    pub(crate) fn holds_batch(&self) -> bool {
         self.holds_batch.load(Ordering::Relaxed)
     }
 
     /// Waits until the backend may advance to `applied`. Returns false if it must stay where it is.
-    pub fn wait_for_entries(&self, applied: Index, is_awaited: impl Fn() -> bool) -> bool {
+    pub(crate) fn wait_for_entries(&self, applied: Index, is_awaited: impl Fn() -> bool) -> bool {
         let mut archiver = self.archiver.lock();
         loop {
             let is_urgent = applied.0 <= self.urgent_batch.load(Ordering::Relaxed) || is_awaited();
@@ -109,7 +109,7 @@ impl Backup {
 
     /// Waits while the buffer is nearly full, and the local disk is emptying it. The store must not
     /// be locked.
-    pub fn wait_for_spool(&self) {
+    pub(crate) fn wait_for_spool(&self) {
         let (mut archiver, since) = (self.archiver.lock(), Instant::now());
         while archiver.should_pause_apply(since.elapsed()) {
             let _ = self.events.send(Event::Wake);
@@ -117,12 +117,12 @@ impl Backup {
         }
     }
 
-    pub fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         self.archiver.lock().status(now(self.started))
     }
 
     /// Returns the status for the member's view, unless the archiver is busy.
-    pub fn observe(&self) -> Option<diagnosispb::Backup> {
+    pub(crate) fn observe(&self) -> Option<diagnosispb::Backup> {
         let status = self.archiver.try_lock()?.status(now(self.started));
         Some(diagnosispb::Backup {
             lag_ms: status.unexplained_age.as_millis() as u64,
@@ -139,7 +139,7 @@ fn now(started: Instant) -> Now {
 }
 
 /// Starts archiving if `--backup-url` is set. No entry may be applied until this returns.
-pub fn start(config: &Config, member: &Arc<Member>) -> Result<(), Error> {
+pub(crate) fn start(config: &Config, member: &Arc<Member>) -> Result<(), Error> {
     let record = config.data_dir.join(RECORD);
     let Some(flags) = &config.backup else {
         if record.exists() {
