@@ -140,7 +140,7 @@ fn pem_files_work_as_people_save_them() {
         }
         run_to_exit(command)
     };
-    let accepted: [fn(&str) -> Vec<u8>; 9] = [
+    let accepted: [fn(&str) -> Vec<u8>; 11] = [
         |pem| pem.replace('\n', "\r\n").into(),
         |pem| pem.replace('\n', "\r").into(),
         |pem| pem.replace('\n', "\t\n\n").into(),
@@ -150,6 +150,8 @@ fn pem_files_work_as_people_save_them() {
         |pem| format!("#{}\n{pem}", pem.replace('\n', "\n#")).into(),
         |pem| pem.replace("PRIVATE", "RSA PRIVATE").into(),
         |pem| pem.replace("PRIVATE", "ECDSA PRIVATE").into(),
+        |pem| format!("\u{feff}{pem}").into(),
+        |pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ];
     for (index, save) in accepted.into_iter().enumerate() {
         assert_eq!(get(save), (Some(0), String::new()), "variant {index}");
@@ -160,9 +162,11 @@ fn pem_files_work_as_people_save_them() {
     };
     let misplaced = "line 1: invalid PEM: -----BEGIN must start its line";
     assert_rejected(|pem| format!("  {}", pem.replace('\n', "\n  ")).into(), misplaced);
-    assert_rejected(|pem| pem.replace("-----BEGIN", "\u{feff}-----BEGIN").into(), misplaced);
     assert_rejected(|pem| pem.replace("-----BEGIN", "# -----BEGIN").into(), "no certificate");
-    assert_rejected(|pem| pem.encode_utf16().flat_map(u16::to_le_bytes).collect(), "in ASCII");
+    assert_rejected(
+        |pem| pem.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        "no certificate",
+    );
 }
 
 #[test]

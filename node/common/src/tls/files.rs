@@ -173,9 +173,9 @@ mod tests {
             std::fs::write(&file, text).unwrap();
             revocation_lists(file.path())
         };
-        assert_eq!(read(format!("{list}\r\n{list}")).unwrap().len(), 2);
+        assert_eq!(read(format!("\u{feff}{list}\r\n{list}")).unwrap().len(), 2);
         for (text, line) in [
-            (format!("\u{feff}{list}\n{list}"), 1),
+            (format!("{list}\n\u{feff}{list}"), 4),
             (format!("{list}{list}"), 3),
             (format!("{list}\n  {list}"), 4),
         ] {

@@ -1,10 +1,12 @@
 //! Reads the blocks of a PEM file.
 //!
-//! PEM is a byte format: as in etcd, whatever lies outside the blocks is ignored, in any encoding.
+//! As in etcd, whatever lies outside the blocks is ignored, even bytes that are not text. Within a
+//! block, they are an error.
 
 use std::io::Cursor;
 use std::path::Path;
 
+use encoding_rs::UTF_8;
 use tokio_rustls::rustls::pki_types::pem::{self, Error, PemObject};
 
 use crate::text_file;
@@ -16,11 +18,14 @@ const END: &str = "-----END ";
 pub(crate) struct PemFile<'a> {
     path: &'a Path,
     pub bytes: Vec<u8>,
+    text: String,
 }
 
 impl<'a> PemFile<'a> {
     pub(crate) fn read(path: &'a Path) -> Result<Self, String> {
-        Ok(Self { path, bytes: text_file::read(path)? })
+        let bytes = text_file::read(path)?;
+        let text = UTF_8.decode(&bytes).0.into_owned();
+        Ok(Self { path, bytes, text })
     }
 
     /// Returns the blocks of one kind, in order.
@@ -44,7 +49,7 @@ impl<'a> PemFile<'a> {
             [_, rest @ ..] => contains(rest, BEGIN),
         };
         let Some(index) = self.lines().position(is_skipped) else { return Ok(()) };
-        let reason = "-----BEGIN must start its line, without indentation or a byte-order mark";
+        let reason = "-----BEGIN must start its line, with nothing before it";
         Err(self.error(index + 1, reason))
     }
 
@@ -54,15 +59,15 @@ impl<'a> PemFile<'a> {
             return error;
         }
         let path = self.path.display();
-        format!("{path} contains no {what}: expected a {BEGIN}{label}----- block in ASCII")
+        format!("{path} contains no {what}: expected a {BEGIN}{label}----- block")
     }
 
     pub(crate) fn contains(&self, text: &str) -> bool {
-        contains(&self.bytes, text)
+        self.text.contains(text)
     }
 
     fn lines(&self) -> impl Iterator<Item = &[u8]> {
-        self.bytes.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end)
+        self.text.lines().map(|line| line.as_bytes().trim_ascii_end())
     }
 
     fn error(&self, line: usize, reason: &str) -> String {
