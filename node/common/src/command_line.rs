@@ -111,7 +111,7 @@ fn with_value(flag: &Arg, value: &OsStr) -> Option<OsString> {
         return None;
     }
     let mut word = OsString::from(format!("--{name}="));
-    // Earlier releases read a leading zero as decimal, where Go reads it as octal.
+    // Difference from etcd: a leading zero is decimal, where Go reads it as octal.
     match parse_int(text) {
         Ok(number) if takes_integer(flag) && text.parse::<i64>().is_err() => {
             word.push(number.to_string());

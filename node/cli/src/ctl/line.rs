@@ -11,7 +11,7 @@
 
 use std::io::BufRead;
 
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, UTF_8};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 
@@ -21,8 +21,10 @@ use quorate_common::go;
 pub(crate) fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).map_err(|error| error.to_string())?;
-    if Encoding::for_bom(&line).is_some() {
-        return Err("the input has a byte-order mark: save it as UTF-8 without one".to_owned());
+    match Encoding::for_bom(&line) {
+        Some((encoding, length)) if encoding == UTF_8 => drop(line.drain(..length)),
+        Some(_) => return Err("the input is UTF-16: save it as UTF-8".to_owned()),
+        None => {}
     }
     match line.pop() {
         Some(b'\n') => Ok(line),
@@ -102,9 +104,10 @@ mod tests {
     }
 
     #[test]
-    fn read_rejects_a_byte_order_mark() {
-        for mut input in ["\u{feff}\n".as_bytes(), b"\xff\xfeg\0\n\0", b"\xfe\xff\0g\0\n"] {
-            assert!(read(&mut input).unwrap_err().contains("byte-order mark"));
+    fn read_skips_the_byte_order_mark_of_utf8_and_rejects_utf16() {
+        assert_eq!(read(&mut "\u{feff}one\n".as_bytes()), Ok(b"one".to_vec()));
+        for mut input in [&b"\xff\xfeg\0\n\0"[..], b"\xfe\xff\0g\0\n"] {
+            assert!(read(&mut input).unwrap_err().contains("UTF-16"));
         }
     }
 
