@@ -326,13 +326,13 @@ impl Member {
                 self.reads.confirmed(round, index); // Stale rounds are ignored.
             }
             Message::ReadIndexResponse { .. } => {}
-            Message::Custom(Custom::LeaseRequests { boot, requests: questions }) => {
-                self.on_lease_requests(envelope.from, envelope.term, boot, &questions);
+            Message::Custom(Custom::LeaseRequests { boot, requests }) => {
+                self.on_lease_requests(envelope.from, envelope.term, boot, &requests);
             }
-            Message::Custom(Custom::LeaseResponses { boot, index, responses: answers })
+            Message::Custom(Custom::LeaseResponses { boot, index, responses })
                 if boot == self.boot =>
             {
-                self.on_lease_responses(index, &answers);
+                self.on_lease_responses(index, &responses);
             }
             Message::Custom(Custom::LeaseResponses { .. }) => {}
             message => self.raft.step(Envelope { message, ..envelope }),

@@ -170,9 +170,8 @@ impl DivergenceCheck {
         if self.questioned.is_none_or(|(_, last)| now.0 >= last.0 + timeout.0) {
             self.questioned = Some((self.questioned.map_or(now, |(first, _)| first), now));
             // Clients' requests have higher numbers, and no lease has this ID.
-            let questions = vec![LeaseRequest { n: 0, lease: LeaseId(0), renew: false }];
-            let message =
-                Message::Custom(Custom::LeaseRequests { boot: self.boot, requests: questions });
+            let requests = vec![LeaseRequest { n: 0, lease: LeaseId(0), renew: false }];
+            let message = Message::Custom(Custom::LeaseRequests { boot: self.boot, requests });
             let (from, to, term) = (envelope.to, envelope.from, envelope.term);
             self.question = Some(Envelope { from, to, term, message });
         }
@@ -218,10 +217,13 @@ impl DivergenceCheck {
                 let committed = self.committed_at_start.index;
                 Verdict::Exit(Evidence::AheadOfLeader { committed, confirmed })
             }
-            Message::AppendAccepted { match_index: matched }
-                if node.is_leader() && envelope.term == term && matched > last.index =>
+            Message::AppendAccepted { match_index }
+                if node.is_leader() && envelope.term == term && match_index > last.index =>
             {
-                Verdict::Drop(Evidence::UnknownEntry { acknowledged: matched, last: last.index })
+                Verdict::Drop(Evidence::UnknownEntry {
+                    acknowledged: match_index,
+                    last: last.index,
+                })
             }
             // As leader, this candidate would make the members that are serving exit.
             Message::PreVote { last_log: theirs } | Message::RequestVote { last_log: theirs }
@@ -266,8 +268,8 @@ impl IgnoredLeader {
         let is_in_its_term =
             (envelope.from, envelope.term) == (peer, self.term) && node.current_term() <= self.term;
         match envelope.message {
-            Message::PreVote { last_log: last } | Message::RequestVote { last_log: last } => {
-                (last.term == self.term).then_some(Verdict::Drop(evidence))
+            Message::PreVote { last_log } | Message::RequestVote { last_log } => {
+                (last_log.term == self.term).then_some(Verdict::Drop(evidence))
             }
             Message::Heartbeat { .. } if is_in_its_term && now >= self.until => {
                 Some(Verdict::Exit(evidence))
@@ -280,14 +282,11 @@ impl IgnoredLeader {
 /// Whether a leader's message shows no commit in its own term, and a quorum could do without it.
 fn may_be_in_minority(node: &Node, envelope: &Envelope) -> bool {
     let has_committed = match &envelope.message {
-        Message::AppendEntries(AppendEntries {
-            prev_log: prev,
-            entries,
-            leader_commit: commit,
-            ..
-        }) => (entries.iter().map(Entry::id))
-            .chain([*prev])
-            .any(|id| id.term == envelope.term && id.index <= *commit),
+        Message::AppendEntries(AppendEntries { prev_log, entries, leader_commit, .. }) => {
+            (entries.iter().map(Entry::id))
+                .chain([*prev_log])
+                .any(|id| id.term == envelope.term && id.index <= *leader_commit)
+        }
         Message::InstallSnapshot { chunk, .. } => chunk.snapshot.term == envelope.term,
         _ => false,
     };
@@ -297,13 +296,13 @@ fn may_be_in_minority(node: &Node, envelope: &Envelope) -> bool {
 fn contradiction_with_leader(log: &Log<Entry>, envelope: &Envelope) -> Option<Evidence> {
     let last = log.last().index;
     let other_entry = match &envelope.message {
-        Message::Heartbeat { leader_commit: commit, .. } if *commit > last => {
-            return Some(Evidence::LostEntry { acknowledged: *commit, last });
+        Message::Heartbeat { leader_commit, .. } if *leader_commit > last => {
+            return Some(Evidence::LostEntry { acknowledged: *leader_commit, last });
         }
-        Message::AppendEntries(AppendEntries { prev_log: prev, .. })
-            if contradicts_committed(log, *prev) =>
+        Message::AppendEntries(AppendEntries { prev_log, .. })
+            if contradicts_committed(log, *prev_log) =>
         {
-            Some(*prev)
+            Some(*prev_log)
         }
         Message::AppendEntries(AppendEntries { entries, .. }) => {
             let differs = |entry: &&Entry| {

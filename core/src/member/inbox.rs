@@ -89,11 +89,11 @@ pub(crate) fn load(envelope: &Envelope) -> Load {
         Message::InstallSnapshot { chunk, .. } | Message::RecoveryChunk { chunk, .. } => {
             chunk.bytes.len()
         }
-        Message::Custom(Custom::LeaseRequests { requests: questions, .. }) => {
-            questions.len() * size_of::<LeaseRequest>()
+        Message::Custom(Custom::LeaseRequests { requests, .. }) => {
+            requests.len() * size_of::<LeaseRequest>()
         }
-        Message::Custom(Custom::LeaseResponses { responses: answers, .. }) => {
-            answers.len() * size_of::<LeaseResponse>()
+        Message::Custom(Custom::LeaseResponses { responses, .. }) => {
+            responses.len() * size_of::<LeaseResponse>()
         }
         Message::PreVote { .. }
         | Message::PreVoteResponse { .. }

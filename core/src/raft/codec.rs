@@ -62,45 +62,46 @@ pub fn decode(bytes: &[u8]) -> Result<Envelope, CodecError> {
 
 fn to_wire(message: &Message) -> Wire {
     match message {
-        Message::PreVote { last_log: last } => Wire::PreVote(candidacy(*last)),
-        Message::PreVoteResponse { vote_granted: granted, proposed_term: term } => {
-            Wire::PreVoteResponse(wire::Ballot { granted: *granted, term: term.0 })
+        Message::PreVote { last_log } => Wire::PreVote(candidacy(*last_log)),
+        Message::PreVoteResponse { vote_granted, proposed_term } => {
+            Wire::PreVoteResponse(wire::Ballot {
+                vote_granted: *vote_granted,
+                proposed_term: proposed_term.0,
+            })
         }
-        Message::RequestVote { last_log: last } => Wire::RequestVote(candidacy(*last)),
-        Message::RequestVoteResponse { vote_granted: granted } => {
-            Wire::RequestVoteResponse(wire::Ballot { granted: *granted, term: 0 })
-        }
-        Message::AppendEntries(AppendEntries {
-            prev_log: prev,
-            entries,
-            leader_commit: commit,
-            commit_only,
-        }) => Wire::AppendEntries(wire::AppendEntries {
-            prev_index: prev.index.0,
-            prev_term: prev.term.0,
-            entries: entries.iter().map(entry_to_wire).collect(),
-            commit: commit.0,
-            commit_only: *commit_only,
+        Message::RequestVote { last_log } => Wire::RequestVote(candidacy(*last_log)),
+        Message::RequestVoteResponse { vote_granted } => Wire::RequestVoteResponse(wire::Ballot {
+            vote_granted: *vote_granted,
+            proposed_term: 0,
         }),
-        Message::AppendAccepted { match_index: matched } => {
-            Wire::AppendAccepted(wire::AppendAccepted { matched: matched.0 })
+        Message::AppendEntries(AppendEntries { prev_log, entries, leader_commit, commit_only }) => {
+            Wire::AppendEntries(wire::AppendEntries {
+                prev_index: prev_log.index.0,
+                prev_term: prev_log.term.0,
+                entries: entries.iter().map(entry_to_wire).collect(),
+                leader_commit: leader_commit.0,
+                commit_only: *commit_only,
+            })
         }
-        Message::AppendRejected { prev_log_index: prev, hint } => {
+        Message::AppendAccepted { match_index } => {
+            Wire::AppendAccepted(wire::AppendAccepted { match_index: match_index.0 })
+        }
+        Message::AppendRejected { prev_log_index, hint } => {
             Wire::AppendRejected(wire::AppendRejected {
-                prev_index: prev.0,
+                prev_index: prev_log_index.0,
                 hint_index: hint.index.0,
                 hint_term: hint.term.0,
             })
         }
-        Message::Heartbeat {
-            leader_commit: commit,
-            read_round: round,
-            replicated_index: settled,
-        } => {
-            Wire::Heartbeat(wire::Heartbeat { commit: commit.0, round: *round, settled: settled.0 })
+        Message::Heartbeat { leader_commit, read_round, replicated_index } => {
+            Wire::Heartbeat(wire::Heartbeat {
+                leader_commit: leader_commit.0,
+                read_round: *read_round,
+                replicated_index: replicated_index.0,
+            })
         }
-        Message::HeartbeatResponse { read_round: round } => {
-            Wire::HeartbeatResponse(wire::HeartbeatResponse { round: *round })
+        Message::HeartbeatResponse { read_round } => {
+            Wire::HeartbeatResponse(wire::HeartbeatResponse { read_round: *read_round })
         }
         Message::Custom(Custom::Forward { command }) => {
             Wire::Forward(wire::Forward { command: command.clone() })
@@ -108,13 +109,13 @@ fn to_wire(message: &Message) -> Wire {
         Message::Custom(Custom::Returned { term, command }) => {
             Wire::Returned(wire::Returned { term: term.0, command: command.clone() })
         }
-        Message::ReadIndex { id: ReadId { session: boot, sequence: round } } => {
-            Wire::ReadIndex(wire::ReadIndex { boot: *boot, round: *round })
+        Message::ReadIndex { id: ReadId { session, sequence } } => {
+            Wire::ReadIndex(wire::ReadIndex { session: *session, sequence: *sequence })
         }
-        Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, index } => {
+        Message::ReadIndexResponse { id: ReadId { session, sequence }, index } => {
             Wire::ReadIndexResponse(wire::ReadIndexResponse {
-                boot: *boot,
-                round: *round,
+                session: *session,
+                sequence: *sequence,
                 index: index.0,
             })
         }
@@ -126,23 +127,19 @@ fn to_wire(message: &Message) -> Wire {
             let responses = responses.iter().map(lease_response_to_wire).collect();
             Wire::LeaseResponses(wire::LeaseResponses { boot: *boot, index: index.0, responses })
         }
-        Message::InstallSnapshot { id: outgoing, chunk } => {
-            Wire::InstallSnapshot(chunk_to_wire(*outgoing, chunk))
+        Message::InstallSnapshot { id, chunk } => Wire::InstallSnapshot(chunk_to_wire(*id, chunk)),
+        Message::SnapshotAck { id, offset } => {
+            Wire::SnapshotAck(wire::SnapshotAck { id: id.0, offset: *offset })
         }
-        Message::SnapshotAck { id: outgoing, offset: end } => {
-            Wire::SnapshotAck(wire::SnapshotAck { outgoing: outgoing.0, end: *end })
+        Message::SnapshotRejected { id } => {
+            Wire::SnapshotRejected(wire::SnapshotRejected { id: id.0 })
         }
-        Message::SnapshotRejected { id: outgoing } => {
-            Wire::SnapshotRejected(wire::SnapshotRejected { outgoing: outgoing.0 })
+        Message::RecoveryRequest { min_index } => {
+            Wire::RecoveryRequest(wire::RecoveryRequest { min_index: min_index.0 })
         }
-        Message::RecoveryRequest { min_index: from } => {
-            Wire::RecoveryRequest(wire::RecoveryRequest { from: from.0 })
-        }
-        Message::RecoveryChunk { id: outgoing, chunk } => {
-            Wire::RecoveryChunk(chunk_to_wire(*outgoing, chunk))
-        }
-        Message::RecoveryAck { id: outgoing, offset: end } => {
-            Wire::RecoveryAck(wire::SnapshotAck { outgoing: outgoing.0, end: *end })
+        Message::RecoveryChunk { id, chunk } => Wire::RecoveryChunk(chunk_to_wire(*id, chunk)),
+        Message::RecoveryAck { id, offset } => {
+            Wire::RecoveryAck(wire::SnapshotAck { id: id.0, offset: *offset })
         }
         Message::TimeoutNow => Wire::TimeoutNow(wire::TimeoutNow {}),
     }
@@ -152,37 +149,39 @@ fn from_wire(wire: Wire, sender: Term) -> Result<Message, CodecError> {
     Ok(match wire {
         Wire::PreVote(candidacy) => Message::PreVote { last_log: last(&candidacy)? },
         Wire::PreVoteResponse(ballot) => Message::PreVoteResponse {
-            vote_granted: ballot.granted,
-            proposed_term: term(ballot.term)?,
+            vote_granted: ballot.vote_granted,
+            proposed_term: term(ballot.proposed_term)?,
         },
         Wire::RequestVote(candidacy) => Message::RequestVote { last_log: last(&candidacy)? },
         Wire::RequestVoteResponse(ballot) => {
-            Message::RequestVoteResponse { vote_granted: ballot.granted }
+            Message::RequestVoteResponse { vote_granted: ballot.vote_granted }
         }
         Wire::AppendEntries(append) => append_from_wire(append, sender)?,
         Wire::AppendAccepted(accepted) => {
-            Message::AppendAccepted { match_index: index(accepted.matched)? }
+            Message::AppendAccepted { match_index: index(accepted.match_index)? }
         }
         Wire::AppendRejected(rejected) => Message::AppendRejected {
             prev_log_index: index(rejected.prev_index)?,
             hint: LogId { index: index(rejected.hint_index)?, term: term(rejected.hint_term)? },
         },
         Wire::Heartbeat(heartbeat) => Message::Heartbeat {
-            leader_commit: index(heartbeat.commit)?,
-            read_round: heartbeat.round,
-            replicated_index: index(heartbeat.settled)?,
+            leader_commit: index(heartbeat.leader_commit)?,
+            read_round: heartbeat.read_round,
+            replicated_index: index(heartbeat.replicated_index)?,
         },
-        Wire::HeartbeatResponse(echo) => Message::HeartbeatResponse { read_round: echo.round },
+        Wire::HeartbeatResponse(response) => {
+            Message::HeartbeatResponse { read_round: response.read_round }
+        }
         Wire::Forward(forward) => Message::Custom(Custom::Forward { command: forward.command }),
         Wire::Returned(returned) => Message::Custom(Custom::Returned {
             term: term(returned.term)?,
             command: returned.command,
         }),
-        Wire::ReadIndex(request) => {
-            Message::ReadIndex { id: ReadId { session: request.boot, sequence: request.round } }
-        }
+        Wire::ReadIndex(request) => Message::ReadIndex {
+            id: ReadId { session: request.session, sequence: request.sequence },
+        },
         Wire::ReadIndexResponse(reply) => Message::ReadIndexResponse {
-            id: ReadId { session: reply.boot, sequence: reply.round },
+            id: ReadId { session: reply.session, sequence: reply.sequence },
             index: index(reply.index)?,
         },
         Wire::LeaseRequests(request) => {
@@ -198,32 +197,32 @@ fn from_wire(wire: Wire, sender: Term) -> Result<Message, CodecError> {
             })
         }
         Wire::InstallSnapshot(part) => {
-            let outgoing = OutgoingId(part.outgoing);
-            Message::InstallSnapshot { id: outgoing, chunk: chunk_from_wire(part, sender)? }
+            let id = OutgoingId(part.id);
+            Message::InstallSnapshot { id, chunk: chunk_from_wire(part, sender)? }
         }
-        Wire::SnapshotAck(kept) => {
-            Message::SnapshotAck { id: OutgoingId(kept.outgoing), offset: kept.end }
+        Wire::SnapshotAck(ack) => {
+            Message::SnapshotAck { id: OutgoingId(ack.id), offset: ack.offset }
         }
-        Wire::SnapshotRejected(refused) => {
-            Message::SnapshotRejected { id: OutgoingId(refused.outgoing) }
+        Wire::SnapshotRejected(rejected) => {
+            Message::SnapshotRejected { id: OutgoingId(rejected.id) }
         }
         Wire::RecoveryRequest(request) => {
-            Message::RecoveryRequest { min_index: index(request.from)? }
+            Message::RecoveryRequest { min_index: index(request.min_index)? }
         }
         Wire::RecoveryChunk(part) => {
-            let outgoing = OutgoingId(part.outgoing);
-            Message::RecoveryChunk { id: outgoing, chunk: chunk_from_wire(part, sender)? }
+            let id = OutgoingId(part.id);
+            Message::RecoveryChunk { id, chunk: chunk_from_wire(part, sender)? }
         }
-        Wire::RecoveryAck(kept) => {
-            Message::RecoveryAck { id: OutgoingId(kept.outgoing), offset: kept.end }
+        Wire::RecoveryAck(ack) => {
+            Message::RecoveryAck { id: OutgoingId(ack.id), offset: ack.offset }
         }
         Wire::TimeoutNow(wire::TimeoutNow {}) => Message::TimeoutNow,
     })
 }
 
-fn chunk_to_wire(outgoing: OutgoingId, chunk: &Chunk) -> wire::Chunk {
+fn chunk_to_wire(id: OutgoingId, chunk: &Chunk) -> wire::Chunk {
     wire::Chunk {
-        outgoing: outgoing.0,
+        id: id.0,
         last_index: chunk.snapshot.index.0,
         last_term: chunk.snapshot.term.0,
         offset: chunk.offset,
@@ -272,7 +271,7 @@ fn append_from_wire(append: wire::AppendEntries, sender: Term) -> Result<Message
     Ok(Message::AppendEntries(AppendEntries {
         prev_log: prev,
         entries,
-        leader_commit: index(append.commit)?,
+        leader_commit: index(append.leader_commit)?,
         commit_only,
     }))
 }

@@ -54,8 +54,8 @@ fn response_topic(message: &Message) -> Option<(u64, Topic)> {
         Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, .. } => {
             Some((*boot, Topic::Read(*round)))
         }
-        Message::Custom(Custom::LeaseResponses { boot, responses: answers, .. }) => {
-            Some((*boot, Topic::Lease(answers.first()?.n)))
+        Message::Custom(Custom::LeaseResponses { boot, responses, .. }) => {
+            Some((*boot, Topic::Lease(responses.first()?.n)))
         }
         _ => None,
     }
@@ -67,8 +67,8 @@ fn request_topic(message: &Message) -> Option<(u64, Topic)> {
         Message::ReadIndex { id: ReadId { session: boot, sequence: round } } => {
             Some((*boot, Topic::Read(*round)))
         }
-        Message::Custom(Custom::LeaseRequests { boot, requests: questions }) => {
-            Some((*boot, Topic::Lease(questions.first()?.n)))
+        Message::Custom(Custom::LeaseRequests { boot, requests }) => {
+            Some((*boot, Topic::Lease(requests.first()?.n)))
         }
         _ => None,
     }

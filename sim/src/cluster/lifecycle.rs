@@ -44,7 +44,7 @@ pub(crate) struct Lifecycle {
 impl Lifecycle {
     /// Creates the state of a new process.
     pub(crate) fn new(publishes: bool) -> Self {
-        Self { publish: publishes.then(|| Publish::default()), resign: None, stopping: None }
+        Self { publish: publishes.then(Publish::default), resign: None, stopping: None }
     }
 }
 

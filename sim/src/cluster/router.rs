@@ -214,7 +214,7 @@ pub(crate) fn advance(
     match route.next() {
         Next::Consensus => submit_to_consensus(cluster, hooks, member, origin, route),
         Next::ReadStore if route.values().is_waiting() => {
-            load(cluster, hooks, member, origin, route)
+            load(cluster, hooks, member, origin, route);
         }
         Next::ReadStore => read_store(cluster, hooks, member, origin, route, false),
         Next::Verify => passwords::await_password(cluster, hooks, member, origin, route),

@@ -202,7 +202,7 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
                 }
             }
             Some(SnapshotTask::Release { id: outgoing, .. }) => {
-                snapshots.snapshotter.release(outgoing)
+                snapshots.snapshotter.release(outgoing);
             }
             Some(SnapshotTask::Write { id, from, chunk }) => {
                 persist_chunk(cluster, hooks, member, (id, from), &chunk, &mut ops)?;

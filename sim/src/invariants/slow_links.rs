@@ -59,9 +59,8 @@ fn data_in(message: &Message) -> Vec<Data> {
         Message::Custom(Custom::Forward { command }) => {
             requester_of(command).iter().map(|it| Data::Proposal(it.n)).collect()
         }
-        Message::InstallSnapshot { id: outgoing, chunk }
-        | Message::RecoveryChunk { id: outgoing, chunk } => {
-            vec![Data::Chunk { transfer: outgoing.0, offset: chunk.offset }]
+        Message::InstallSnapshot { id, chunk } | Message::RecoveryChunk { id, chunk } => {
+            vec![Data::Chunk { transfer: id.0, offset: chunk.offset }]
         }
         _ => Vec::new(),
     }

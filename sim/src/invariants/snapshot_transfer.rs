@@ -145,7 +145,7 @@ impl Checker for SnapshotTransfer {
     /// Records a member's response to a chunk.
     fn on_send(&mut self, _: &Cluster, member: usize, envelope: &Envelope, _: u64) -> Check {
         let end = match envelope.message {
-            Message::SnapshotAck { offset: end, .. } => Some(end),
+            Message::SnapshotAck { offset, .. } => Some(offset),
             Message::SnapshotRejected { .. } | Message::AppendAccepted { .. } => None,
             _ => return Ok(()),
         };
@@ -160,7 +160,7 @@ impl Checker for SnapshotTransfer {
 fn received_chunk(input: &Input) -> Option<(&Envelope, OutgoingId, &Chunk)> {
     let Input::Receive(envelope) = input else { return None };
     match &envelope.message {
-        Message::InstallSnapshot { id: outgoing, chunk } => Some((envelope, *outgoing, chunk)),
+        Message::InstallSnapshot { id, chunk } => Some((envelope, *id, chunk)),
         _ => None, // A requested keyspace may have come from another peer by now.
     }
 }

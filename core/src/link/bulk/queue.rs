@@ -67,26 +67,19 @@ fn is_replication(queued: &Queued) -> bool {
 
 /// Extends an AppendEntries by `next`, if that continues it.
 fn merge(first: &mut Envelope, next: &Envelope) -> bool {
-    if let Message::AppendEntries(AppendEntries {
-        prev_log: prev,
-        entries,
-        leader_commit: commit,
-        commit_only: quiet,
-    }) = &mut first.message
-        && let Message::AppendEntries(AppendEntries {
-            prev_log: end,
-            entries: more,
-            leader_commit: latest,
-            commit_only: is_quiet,
-        }) = &next.message
-        && first.term == next.term
-        && entries.last().map_or(prev.index, |entry| entry.index) == end.index
-    {
-        entries.extend_from_slice(more);
-        (*commit, *quiet) = (*latest, *quiet && *is_quiet);
-        return true;
+    let (Message::AppendEntries(request), Message::AppendEntries(more)) =
+        (&mut first.message, &next.message)
+    else {
+        return false;
+    };
+    let end = request.entries.last().map_or(request.prev_log.index, |entry| entry.index);
+    if first.term != next.term || end != more.prev_log.index {
+        return false;
     }
-    false
+    request.entries.extend_from_slice(&more.entries);
+    request.leader_commit = more.leader_commit;
+    request.commit_only &= more.commit_only;
+    true
 }
 
 impl Queue {
@@ -126,15 +119,18 @@ impl Queue {
     /// Drops earlier entries and chunks if `message` does not continue them.
     fn drop_replaced(&mut self, message: &Message) {
         let (expected, next) =
-            if let Message::AppendEntries(AppendEntries { prev_log: prev, entries, .. }) = message
+            if let Message::AppendEntries(AppendEntries { prev_log, entries, .. }) = message
                 && let Some(last) = entries.last()
             {
-                (Replication::EntriesThrough(prev.index), Replication::EntriesThrough(last.index))
-            } else if let Message::InstallSnapshot { id: outgoing, .. } = *message {
-                (Replication::Snapshot(outgoing), Replication::Snapshot(outgoing))
+                (
+                    Replication::EntriesThrough(prev_log.index),
+                    Replication::EntriesThrough(last.index),
+                )
+            } else if let Message::InstallSnapshot { id, .. } = *message {
+                (Replication::Snapshot(id), Replication::Snapshot(id))
             } else {
-                if let Message::RecoveryChunk { id: outgoing, .. } = *message
-                    && self.recovery.replace(outgoing) != Some(outgoing)
+                if let Message::RecoveryChunk { id, .. } = *message
+                    && self.recovery.replace(id) != Some(id)
                 {
                     self.drop_if(|queued| {
                         matches!(queued.envelope.message, Message::RecoveryChunk { .. })

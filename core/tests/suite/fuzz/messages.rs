@@ -24,7 +24,7 @@ use quorate_testkit::store::harness::{configuration, publish};
 fn messages() -> Vec<Vec<u8>> {
     let entry = |index| wire::LogEntry { index, term: 2, command: Bytes::from("command") };
     let chunk = wire::Chunk {
-        outgoing: 1,
+        id: 1,
         last_index: 9,
         last_term: 2,
         offset: 4,
@@ -37,24 +37,24 @@ fn messages() -> Vec<Vec<u8>> {
     let life = Some(wire::LeaseLife { granted: 60, left: 30 });
     let all = [
         Wire::PreVote(wire::Candidacy { last_index: 3, last_term: 2 }),
-        Wire::PreVoteResponse(wire::Ballot { granted: true, term: 2 }),
+        Wire::PreVoteResponse(wire::Ballot { vote_granted: true, proposed_term: 2 }),
         Wire::RequestVote(wire::Candidacy { last_index: 3, last_term: 2 }),
-        Wire::RequestVoteResponse(wire::Ballot { granted: true, term: 0 }),
+        Wire::RequestVoteResponse(wire::Ballot { vote_granted: true, proposed_term: 0 }),
         Wire::AppendEntries(wire::AppendEntries {
             prev_index: 3,
             prev_term: 2,
             entries: vec![entry(4), entry(5)],
-            commit: 3,
+            leader_commit: 3,
             commit_only: false,
         }),
-        Wire::AppendAccepted(wire::AppendAccepted { matched: 5 }),
+        Wire::AppendAccepted(wire::AppendAccepted { match_index: 5 }),
         Wire::AppendRejected(wire::AppendRejected { prev_index: 5, hint_index: 3, hint_term: 1 }),
-        Wire::Heartbeat(wire::Heartbeat { commit: 3, round: 4, settled: 2 }),
-        Wire::HeartbeatResponse(wire::HeartbeatResponse { round: 4 }),
+        Wire::Heartbeat(wire::Heartbeat { leader_commit: 3, read_round: 4, replicated_index: 2 }),
+        Wire::HeartbeatResponse(wire::HeartbeatResponse { read_round: 4 }),
         Wire::Forward(wire::Forward { command: Bytes::from("command") }),
         Wire::Returned(wire::Returned { term: 2, command: Bytes::from("command") }),
-        Wire::ReadIndex(wire::ReadIndex { boot: 1, round: 4 }),
-        Wire::ReadIndexResponse(wire::ReadIndexResponse { boot: 1, round: 4, index: 3 }),
+        Wire::ReadIndex(wire::ReadIndex { session: 1, sequence: 4 }),
+        Wire::ReadIndexResponse(wire::ReadIndexResponse { session: 1, sequence: 4, index: 3 }),
         Wire::LeaseRequests(wire::LeaseRequests { boot: 1, requests: vec![question] }),
         Wire::LeaseResponses(wire::LeaseResponses {
             boot: 1,
@@ -63,7 +63,7 @@ fn messages() -> Vec<Vec<u8>> {
         }),
         Wire::InstallSnapshot(chunk.clone()),
         Wire::RecoveryChunk(chunk),
-        Wire::RecoveryRequest(wire::RecoveryRequest { from: 3 }),
+        Wire::RecoveryRequest(wire::RecoveryRequest { min_index: 3 }),
         Wire::TimeoutNow(wire::TimeoutNow {}),
     ];
     let envelope = |message| wire::Envelope { from: 1, to: 2, term: 3, message: Some(message) };

@@ -447,20 +447,20 @@ fn uploads(settings: &Settings, latencies: &Latencies) -> Vec<Upload> {
 /// The identity of a message, which does not depend on what else happens in the run.
 fn identity(rng: KeyedRng, envelope: &Envelope) -> KeyedRng {
     let (first, second) = match &envelope.message {
-        Message::PreVote { last_log: last } | Message::RequestVote { last_log: last } => {
-            (last.index.0, last.term.0)
+        Message::PreVote { last_log } | Message::RequestVote { last_log } => {
+            (last_log.index.0, last_log.term.0)
         }
-        Message::PreVoteResponse { vote_granted: granted, proposed_term: term } => {
-            (term.0, u64::from(*granted))
+        Message::PreVoteResponse { vote_granted, proposed_term } => {
+            (proposed_term.0, u64::from(*vote_granted))
         }
-        Message::RequestVoteResponse { vote_granted: granted } => (0, u64::from(*granted)),
-        Message::AppendEntries(AppendEntries { prev_log: prev, entries, .. }) => {
-            (prev.index.0, entries.len() as u64)
+        Message::RequestVoteResponse { vote_granted } => (0, u64::from(*vote_granted)),
+        Message::AppendEntries(AppendEntries { prev_log, entries, .. }) => {
+            (prev_log.index.0, entries.len() as u64)
         }
-        Message::AppendAccepted { match_index: matched } => (matched.0, 0),
-        Message::AppendRejected { prev_log_index: prev, hint } => (prev.0, hint.index.0),
-        Message::Heartbeat { read_round: round, .. } => (*round, 0),
-        Message::HeartbeatResponse { read_round: round } => (*round, 0),
+        Message::AppendAccepted { match_index } => (match_index.0, 0),
+        Message::AppendRejected { prev_log_index, hint } => (prev_log_index.0, hint.index.0),
+        Message::Heartbeat { read_round, .. } => (*read_round, 0),
+        Message::HeartbeatResponse { read_round } => (*read_round, 0),
         Message::Custom(Custom::Forward { command })
         | Message::Custom(Custom::Returned { command, .. }) => {
             let id = quorate_core::request::requester_of(command);
@@ -470,18 +470,20 @@ fn identity(rng: KeyedRng, envelope: &Envelope) -> KeyedRng {
         Message::ReadIndexResponse { id: ReadId { session: boot, sequence: round }, .. } => {
             (*boot, *round)
         }
-        Message::Custom(Custom::LeaseRequests { boot, requests: questions }) => {
-            (*boot, questions.first().map_or(0, |request| request.n))
+        Message::Custom(Custom::LeaseRequests { boot, requests }) => {
+            (*boot, requests.first().map_or(0, |request| request.n))
         }
-        Message::Custom(Custom::LeaseResponses { boot, responses: answers, .. }) => {
-            (*boot, answers.first().map_or(0, |response| response.n))
+        Message::Custom(Custom::LeaseResponses { boot, responses, .. }) => {
+            (*boot, responses.first().map_or(0, |response| response.n))
         }
-        Message::InstallSnapshot { id: outgoing, chunk }
-        | Message::RecoveryChunk { id: outgoing, chunk } => (outgoing.0, chunk.offset),
-        Message::SnapshotAck { id: outgoing, offset: end }
-        | Message::RecoveryAck { id: outgoing, offset: end } => (outgoing.0, *end),
-        Message::RecoveryRequest { min_index: from } => (from.0, 0),
-        Message::SnapshotRejected { id: outgoing } => (outgoing.0, 0),
+        Message::InstallSnapshot { id, chunk } | Message::RecoveryChunk { id, chunk } => {
+            (id.0, chunk.offset)
+        }
+        Message::SnapshotAck { id, offset } | Message::RecoveryAck { id, offset } => {
+            (id.0, *offset)
+        }
+        Message::RecoveryRequest { min_index } => (min_index.0, 0),
+        Message::SnapshotRejected { id } => (id.0, 0),
         Message::TimeoutNow => (0, 0),
     };
     let link = rng.of(envelope.from.0 << 8 | envelope.to.0);

@@ -220,7 +220,7 @@ impl MemberModel {
                 self.cannot_vote_otherwise(term, envelope.to)
             }
             Message::RequestVote { .. } => self.cannot_vote_otherwise(term, envelope.from),
-            Message::AppendAccepted { match_index: matched } => self.holds(*matched, term),
+            Message::AppendAccepted { match_index } => self.holds(*match_index, term),
             Message::RequestVoteResponse { vote_granted: false }
             | Message::PreVote { .. }
             | Message::PreVoteResponse { .. }

@@ -25,22 +25,22 @@ use crate::base::time::{MILLI, Micros};
 pub(crate) const WRITE_PAUSE: Micros = 20 * MILLI;
 
 macro_rules! words {
-    ($(#[$meta:meta])+ $name:ident {
+    ($(#[$meta:meta])+ $vis:vis $name:ident {
         $($(#[doc = $each:literal])+ $variant:ident = $word:literal,)+
     }) => {
         $(#[$meta])+
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        pub enum $name {
+        $vis enum $name {
             $($(#[doc = $each])+ $variant,)+
         }
 
         impl $name {
             /// All variants.
-            pub const ALL: &[Self] = &[$(Self::$variant,)+];
+            $vis const ALL: &[Self] = &[$(Self::$variant,)+];
 
             /// Returns its keyword in a plan.
             #[must_use]
-            pub const fn word(self) -> &'static str {
+            $vis const fn word(self) -> &'static str {
                 match self {
                     $(Self::$variant => $word,)+
                 }
@@ -53,7 +53,7 @@ pub(crate) use words;
 
 words! {
     /// The concurrent parts of a member: threads in the server.
-    Actor {
+    pub Actor {
         /// Runs consensus.
         Consensus = "consensus",
         /// Writes the WAL.
@@ -77,7 +77,7 @@ words! {
 
 words! {
     /// Steps of a member that can trigger a fault. The fault begins right after the step.
-    Moment {
+    pub Moment {
         /// An append was acknowledged to the leader.
         Accepts = "accepts",
         /// A vote was granted.
@@ -133,7 +133,7 @@ words! {
 
 words! {
     /// The files that a corruption fault affects.
-    Files {
+    pub Files {
         /// A bit flips in any WAL file.
         Wal = "wal",
         /// A bit flips in any WAL file except the record of lost acknowledgments.
@@ -147,7 +147,7 @@ words! {
 
 words! {
     /// An operator's action on a member.
-    MemberOp {
+    pub MemberOp {
         /// Adds it. A previously removed machine is wiped first.
         Add = "add",
         /// Adds it as a learner.
@@ -165,7 +165,7 @@ words! {
 
 words! {
     /// The direction in which a link is partitioned.
-    Direction {
+    pub Direction {
         /// Messages are lost in both directions.
         Both = "both",
         /// What the target sends is lost.
@@ -177,7 +177,7 @@ words! {
 
 words! {
     /// What happens to messages in flight when a partition begins.
-    InFlight {
+    pub InFlight {
         /// They still arrive.
         Lands = "lands",
         /// They are lost.

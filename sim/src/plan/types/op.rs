@@ -247,7 +247,7 @@ pub enum Keys {
 
 words! {
     /// What a read is restricted to.
-    Only {
+    pub Only {
         /// Keys without values.
         Keys = "keys-only",
         /// The number of keys.
@@ -257,7 +257,7 @@ words! {
 
 words! {
     /// Which events a watch leaves out.
-    Filter {
+    pub Filter {
         /// Puts.
         Puts = "no-put",
         /// Deletes.
@@ -269,7 +269,7 @@ words! {
 
 words! {
     /// What a condition compares.
-    Aspect {
+    pub Aspect {
         /// The version.
         Version = "version",
         /// The create revision.
@@ -285,7 +285,7 @@ words! {
 
 words! {
     /// How a condition compares.
-    Relation {
+    pub Relation {
         /// Equal.
         Equal = "=",
         /// Greater.

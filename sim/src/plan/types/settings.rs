@@ -386,7 +386,7 @@ pub enum Limit {
 
 words! {
     /// The last event of the availability check (`invariants/liveness/disturbance.rs`).
-    AvailabilityCheck {
+    pub AvailabilityCheck {
         /// The check does not run.
         Off = "off",
         /// Nothing follows the leadership transfers.

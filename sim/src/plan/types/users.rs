@@ -44,7 +44,7 @@ pub enum Name {
 
 words! {
     /// The access that a permission grants.
-    Access {
+    pub Access {
         /// Reading.
         Read = "read",
         /// Writing.

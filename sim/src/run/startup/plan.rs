@@ -8,7 +8,7 @@ pub(super) const MAX_OVERLAP: u64 = 1000;
 
 words! {
     /// What the operator does with a machine.
-    Action {
+    pub(crate) Action {
         /// Adds it as a voter, or promotes it.
         Add = "add",
         /// Adds it as a learner.
@@ -62,7 +62,7 @@ words! {
 
 words! {
     /// What interrupts the startups of a step. Each process is then started again.
-    Interruption {
+    pub(crate) Interruption {
         /// The process is killed after the given number of operations.
         Crash = "crash",
         /// The machine loses power after the given number of operations.

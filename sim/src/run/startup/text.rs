@@ -23,7 +23,7 @@ const OVERLAP: &str = "overlap";
 
 words! {
     /// A line that applies to the whole plan.
-    Setting {
+    pub(crate) Setting {
         /// The source of all random decisions.
         Seed = "seed",
         /// The number of initial members.

@@ -140,7 +140,7 @@ impl Node {
         match event {
             Event::Receive(envelope) => self.member.handle(Input::Receive(envelope)),
             Event::Timeout => {
-                (0..TIMEOUT.0).for_each(|_| self.member.handle(Input::Tick(Ticks(1))))
+                (0..TIMEOUT.0).for_each(|_| self.member.handle(Input::Tick(Ticks(1))));
             }
             Event::Persist => {
                 if let Some(write) = self.writes.pop_front() {
