@@ -68,10 +68,10 @@ const RULES = {
   returned: ["Returned", "Quorate",
     "The forwarded command was never appended, so it is safe to forward it to the next leader.",
     "转发的命令从未被追加，可以安全地转发给下一任领导者。"],
-  "ask-leases": ["AskLeases", "Quorate",
+  "ask-leases": ["LeaseRequests", "Quorate",
     "Only the leader tracks lease expiry, so it handles the keep-alive and TTL requests that followers forward.",
     "只有领导者跟踪租约到期时间，因此由它处理跟随者转发的续约和 TTL 请求。"],
-  "tell-leases": ["TellLeases", "Quorate",
+  "tell-leases": ["LeaseResponses", "Quorate",
     "Return the leader's lease responses to the waiting clients.",
     "把领导者的租约响应返回给等待的客户端。"],
 };
