@@ -98,6 +98,7 @@ impl AuthQueue {
     /// Advances the clock.
     pub fn tick(&mut self, ticks: Ticks) {
         self.now.0 += ticks.0;
+        self.wrong.expire(self.now);
     }
 
     /// Queues an attempt to authenticate as `user`. One with a known wrong password goes to

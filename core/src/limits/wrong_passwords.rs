@@ -9,6 +9,8 @@ use crate::types::Ticks;
 
 const MAX_PASSWORDS: usize = 8;
 const MAX_CLIENTS: usize = 8192;
+/// The time after its last failure for which a client is remembered.
+const RETENTION: Ticks = Ticks::from_millis(600_000);
 
 /// A keyed hash of a password and of the stored hash that it is checked against. So it stops
 /// matching when the password changes.
@@ -19,6 +21,8 @@ pub struct Guess(pub [u8; 16]);
 #[derive(Debug)]
 pub(super) struct WrongPasswords<C> {
     clients: BTreeMap<C, Client>,
+    /// No client expires before this time.
+    next_expiry: Ticks,
 }
 
 #[derive(Debug, Default)]
@@ -30,7 +34,17 @@ struct Client {
 
 impl<C: Ord + Copy> WrongPasswords<C> {
     pub(crate) fn new() -> Self {
-        Self { clients: BTreeMap::new() }
+        Self { clients: BTreeMap::new(), next_expiry: RETENTION }
+    }
+
+    /// Forgets the clients that have not failed for a long time.
+    pub(crate) fn expire(&mut self, now: Ticks) {
+        if now < self.next_expiry {
+            return;
+        }
+        self.clients.retain(|_, client| now.0 - client.last_failure.0 < RETENTION.0);
+        let oldest = self.clients.values().map(|client| client.last_failure).min();
+        self.next_expiry = Ticks(oldest.unwrap_or(now).0 + RETENTION.0);
     }
 
     pub(crate) fn contains(&self, client: C, guess: Guess) -> bool {

@@ -123,6 +123,7 @@ fn check_end(mut log_ins: AuthQueue, failures: impl Iterator<Item = (u64, u64)>)
     failures.chain([(0, 0)]).for_each(|(source, user)| log_in(&mut log_ins, source, user));
     arrive(&mut log_ins, &[(0, A, "ann")]);
     log_ins.leave(Attempt(0));
+    log_ins.tick(Ticks::from_millis(600_000)); // Wrong passwords are remembered for that long.
     let mut new = AuthQueue::new(1);
     log_in(&mut new, 0, 0);
     assert_no_leaks(&log_ins, &new);

@@ -152,3 +152,18 @@ fn distinct_guesses_keep_their_backoff_and_only_the_latest_are_remembered() {
         queue.leave(Attempt(99));
     }
 }
+
+#[test]
+fn a_wrong_password_is_forgotten_ten_minutes_after_its_last_use() {
+    let mut queue = AuthQueue::new(1);
+    let mut is_repeat_after = |millis| {
+        queue.tick(Ticks::from_millis(millis));
+        queue.arrive(Attempt(0), A, "ann", Guess([1; 16])).unwrap();
+        check_all(&mut queue, &[1]);
+        !queue.take_repeats().is_empty()
+    };
+    assert_eq!(
+        [0, 590_000, 590_000, 600_000].map(&mut is_repeat_after),
+        [false, true, true, false]
+    );
+}
