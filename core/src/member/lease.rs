@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   KeepAlive, TimeToLive --> calls --leader----> rounds --confirmed--> timers --> response
-//!                                 \--follower--> AskLeases -> leader -> TellLeases -> response
+//!                                 \--follower--> LeaseRequests -> leader -> LeaseResponses
 //!   Applied { facts } -----> timers --expired---> rounds --confirmed--> propose LeaseEnd
 //! ```
 //!

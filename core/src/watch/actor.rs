@@ -35,13 +35,14 @@ pub trait StoreAccess {
     fn read(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched;
 }
 
+/// Access without a lock, which blocks on the backend.
 impl StoreAccess for Store {
     fn now(&self) -> [WatchInput; 2] {
         [WatchInput::now(self), WatchInput::auth(self)]
     }
 
-    fn read(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
-        fetch.read(|| self, audience, usize::MAX, values)
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>, _: &mut Values) -> Fetched {
+        fetch.read(|| self, audience, usize::MAX, &mut Values::default())
     }
 }
 

@@ -205,7 +205,7 @@ fn messages_round_trip() {
 #[test]
 fn generators_cover_every_message_kind() {
     let mut sender = Sender::new(2);
-    let kinds: BTreeSet<_> = (0..KINDS).map(|kind| sender.message(kind).kind()).collect();
+    let kinds: BTreeSet<_> = (0..KINDS).map(|kind| raft::kind(&sender.message(kind))).collect();
     assert_eq!(kinds.len() as u64, KINDS);
 }
 

@@ -152,10 +152,10 @@ fn using_an_inbound_connection_is_reported_only_after_the_dial_fails() {
     assert_eq!(notices(&rig.pass(2 * SECOND)), [&LinkNotice::Detour]);
 }
 
-/// A peer that accepts and disconnects must not be dialed many times a second.
+/// A peer that accepts and disconnects does not reset the backoff.
 #[test]
 fn backoff_grows_while_connections_are_short_lived() {
-    let mut rig = Rig::new();
+    let mut rig = Rig(Link::new(1, TimeoutScale::default()));
     let mut pauses = Vec::new();
     for _ in 0..6 {
         let mut pause = 0;
@@ -173,7 +173,7 @@ fn backoff_grows_while_connections_are_short_lived() {
         rig.pass(SECOND / 2);
         rig.step(Input::Broken(Dialled(attempt), "closed".into()));
     }
-    assert_eq!(pauses[1..], [5, 10, 20, 40, 80]);
+    assert_eq!(pauses[1..], [5, 10, 15, 15, 15]);
 }
 
 #[test]

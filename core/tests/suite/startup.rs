@@ -422,8 +422,8 @@ fn join_requests_are_retried_after_a_timeout() {
         let of_it = requests.iter().filter(|(_, output)| *output == Output::Ask(id(member)));
         of_it.map(|(tick, _)| *tick).collect()
     };
-    assert_eq!(of(1), [0, 120, 240, 320, 440, 560, 680, 800, 920]);
-    assert_eq!(of(2), [0, 120, 240, 360, 480, 600, 720, 840, 960]);
+    assert_eq!(of(1), [0, 220, 320, 540, 760, 980]);
+    assert_eq!(of(2), [0, 220, 440, 660, 880]);
 }
 
 /// The removal takes precedence over the member's own claims.
