@@ -170,5 +170,5 @@ fn the_variable_replays_a_seed_exactly_in_another_process() {
     assert!(sweep.contains("Executor::run_all_ready"), "no backtrace of the task: {sweep}");
     let (first, replay) = (page(&sweep), run("5"));
     assert!(!replay.contains("running seed 3") && page(&replay) == first, "{replay}");
-    assert!(run("9..3").contains("QUORATE_SIM_SEEDS is \"9..3\"; expected a seed"));
+    assert!(run("9..3").contains("QUORATE_SIM_SEEDS is \"9..3\"; no seeds"));
 }
