@@ -107,6 +107,15 @@ fn a_misplaced_password_is_not_quoted() {
     for flag in ["-password=hunter2", "-uroot:hunter2", "---password=hunter2", "-phunter2"] {
         errors.push(failure(&["ctl", "version", flag]));
     }
+    for line in [
+        "ctl --cacert --user root:hunter2 get a",
+        "ctl --user --password hunter2 get a",
+        "ctl --user root --password= hunter2 get a",
+        "ctl -password hunter2 get a",
+        "ctl \u{2014}user=root:hunter2 get a",
+    ] {
+        errors.push(failure(&line.split(' ').collect::<Vec<_>>()));
+    }
     for without_value in ["--rev", "--order", "--dial-timeout"] {
         errors.push(failure(&["ctl", "get", "k", without_value, "--password=hunter2"]));
     }

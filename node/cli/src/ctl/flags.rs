@@ -175,8 +175,12 @@ impl Parser {
                 Some(long) if long.is_empty() || long.starts_with('-') => {
                     format!("bad flag syntax: {name}")
                 }
-                Some(_) if name != argument => format!("unknown flag: {name}..."),
-                Some(_) => format!("unknown flag: {name}"),
+                Some(_) => {
+                    let secret_flag = SECRET_FLAGS.into_iter().find(|flag| name.starts_with(flag));
+                    let shown = secret_flag.unwrap_or(name);
+                    let rest = if shown == argument { "" } else { "..." };
+                    format!("unknown flag: {shown}{rest}")
+                }
                 None => {
                     let letter = argument.chars().nth(1).unwrap_or('-');
                     format!("unknown shorthand flag: '{letter}' in -{letter}")
@@ -188,6 +192,10 @@ impl Parser {
                     Some(letter) if !is_long => missing_value(&format!("-{letter}")),
                     Some(_) | None => missing_value(name),
                 };
+            }
+            // The next flag was taken for the value.
+            ErrorKind::ValueValidation if context(ContextKind::InvalidValue).starts_with("--") => {
+                return missing_value(name);
             }
             ErrorKind::ValueValidation => {
                 let short = short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
@@ -217,6 +225,13 @@ pub(crate) fn is_spelled(flag: &Arg, word: &OsStr) -> bool {
 /// Whether a flag takes the next argument as its value.
 pub(crate) fn takes_next(flag: &Arg) -> bool {
     flag.get_action().takes_values() && !flag.is_require_equals_set()
+}
+
+/// Whether `word` is a flag for a secret, even with the wrong dashes.
+pub(crate) fn is_secret_flag(word: &OsStr) -> bool {
+    let word = word.to_string_lossy();
+    let name = word.trim_start_matches(|it: char| !it.is_alphanumeric());
+    name != word && SECRET_FLAGS.iter().any(|flag| name.starts_with(flag.trim_start_matches('-')))
 }
 
 /// Returns the start of `word` that can be the name of a flag, with its dashes.
@@ -356,6 +371,8 @@ mod tests {
             ("-----BEGIN\nsecret", "bad flag syntax: -----BEGIN"),
             ("--pasword=secret", "unknown flag: --pasword"),
             ("--user:root:secret", "unknown flag: --user..."),
+            ("--passwordsecret", "unknown flag: --password..."),
+            ("--rev --pasword=secret", "flag needs an argument: --rev"),
             ("-psecret", "unknown shorthand flag: 'p' in -p"),
             ("--rev --password=secret", "flag needs an argument: --rev"),
             ("-w --user root:secret", "flag needs an argument: 'w' in -w"),

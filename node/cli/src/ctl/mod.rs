@@ -69,9 +69,15 @@ fn run_line(args: &[OsString]) -> Result<(), Failure> {
         let suggestion = find::suggest(&root, &word).map_or(String::new(), |suggestion| {
             format!("\nDid you mean this?\n\t{suggestion}\n\n")
         });
-        let text = format!(
-            "unknown command \"{word}\" for \"etcdctl\"\n{suggestion}Run '{program} --help' for usage."
-        );
+        // After a flag without its value, or a mistyped one, a secret is taken for the command.
+        let problem = if args.iter().any(|arg| flags::is_secret_flag(arg)) {
+            "unknown command, which is not shown because it could be a password; check that each \
+             flag before it has two dashes and a value"
+                .to_owned()
+        } else {
+            format!("unknown command \"{word}\" for \"etcdctl\"")
+        };
+        let text = format!("{problem}\n{suggestion}Run '{program} --help' for usage.");
         Failure::new(Exit::Error, text)
     })?;
     let mut parser = Parser::new(root, path, &global);
