@@ -15,6 +15,7 @@ use super::names::{IssuerAndSerial, issuer};
 use super::pem::PemFile;
 use super::signatures::KEY_TYPES;
 use super::{Pair, der};
+use crate::shell;
 
 /// The first byte of a DER file: the SEQUENCE tag.
 const DER: u8 = 0x30;
@@ -22,18 +23,18 @@ const DER: u8 = 0x30;
 /// Reads the certificates in a file, in order. Fails if there is none.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let file = PemFile::read(path)?;
-    let shown = path.display();
+    let (shown, quoted) = (path.display(), shell::quote(path));
     let list: Vec<CertificateDer<'static>> = file.blocks().collect::<Result<_, _>>()?;
     if list.is_empty() {
         return Err(if X509Certificate::from_der(&file.bytes).is_ok() {
             format!(
                 "{shown} is in DER format, not PEM; convert it: openssl x509 -inform der -in \
-                 {shown} -out NEW.pem"
+                 {quoted} -out NEW.pem"
             )
         } else if file.bytes.first() == Some(&DER) {
             format!(
                 "{shown} is not in PEM format; to convert a PKCS#12 file: openssl pkcs12 -nodes \
-                 -in {shown} -out NEW.pem"
+                 -in {quoted} -out NEW.pem"
             )
         } else {
             file.missing("certificate", "CERTIFICATE")
@@ -63,11 +64,11 @@ pub fn public_key(path: &Path) -> Result<Vec<u8>, String> {
 /// Reads a private key.
 pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let file = PemFile::read(path)?;
-    let shown = path.display();
+    let (shown, quoted) = (path.display(), shell::quote(path));
     if file.contains("BEGIN ENCRYPTED") || file.contains("4,ENCRYPTED") {
         return Err(format!(
             "the key in {shown} is encrypted with a password; decrypt it: openssl pkey -in \
-             {shown} -out NEW.key"
+             {quoted} -out NEW.key"
         ));
     }
     match file.blocks::<PrivateKeyDer<'_>>().next() {
@@ -75,7 +76,7 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
         Some(key) => PrivateKeyDer::try_from(key?.secret_der().to_vec())
             .map_err(|_| format!("the key in {shown} is not in PKCS#8, PKCS#1 or SEC1 format")),
         None if PrivateKeyDer::try_from(&file.bytes[..]).is_ok() => Err(format!(
-            "{shown} is in DER format, not PEM; convert it: openssl pkey -inform der -in {shown} \
+            "{shown} is in DER format, not PEM; convert it: openssl pkey -inform der -in {quoted} \
              -out NEW.key"
         )),
         None if file.contains("BEGIN CERTIFICATE") && !file.contains("PRIVATE KEY") => {
@@ -164,6 +165,16 @@ pub fn identity(pair: &Pair) -> Result<CertifiedKey, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_suggested_conversion_quotes_the_path() {
+        let file = tempfile::Builder::new().prefix("my $ca").tempfile().unwrap();
+        let expected = format!("-in '{}' -out", file.path().display());
+        std::fs::write(&file, [DER]).unwrap();
+        assert!(certificates(file.path()).unwrap_err().contains(&expected));
+        std::fs::write(&file, "-----BEGIN ENCRYPTED PRIVATE KEY-----").unwrap();
+        assert!(key(file.path()).unwrap_err().contains(&expected));
+    }
 
     #[test]
     fn a_revocation_list_is_never_skipped() {

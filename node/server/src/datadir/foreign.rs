@@ -31,11 +31,14 @@ pub(crate) fn reject_foreign(root: &Path) -> Result<(), Error> {
     let shown = root.display();
     if belongs_to_etcd(&root.join("member")) {
         let old = shell::quote(root);
+        // The new directory must lie beside this one, even for `data/` or `.`.
+        let absolute = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
+        let stem = shell::quote(absolute.components().as_path());
         return Err(ErrorKind::Startup.with(format!(
             "{shown} contains the data of an etcd member; nothing was changed. To migrate it \
              in place, restart each member in turn with --migrate-from-etcd. To convert a copy \
              instead, stop etcd and run\n  quorate utl migrate --data-dir {old} --new-data-dir \
-             {old}.quorate\n  quorate --data-dir {old}.quorate   (and the other flags)"
+             {stem}.quorate\n  quorate --data-dir {stem}.quorate   (and the other flags)"
         )));
     }
     if root.join(DRAFT).exists() && !root.join("member").exists() {

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 pub use self::tables::table;
 use super::skipped::WarningCounts;
+use crate::base::shell::quote;
 use crate::plan::text::Parsed;
 use crate::search::experiment::{Results, Variant, variant_name};
 
@@ -55,7 +56,12 @@ pub fn problems(results: &Results, directory: impl AsRef<Path>) -> Vec<String> {
         ));
         if variant.plan.is_some() {
             let path = plan_path(directory.as_ref(), index);
-            problems.push(format!("  replay: make sim ENGINE=raw PLAN={path:?}\n      or: quorate-sim run --engine raw --plan {path:?}"));
+            let path = path.to_string_lossy();
+            let path = quote(&path);
+            problems.push(format!(
+                "  replay: make sim ENGINE=raw PLAN={path}\n      \
+                 or: quorate-sim run --engine raw --plan {path}"
+            ));
         }
     }
     problems
