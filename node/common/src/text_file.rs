@@ -16,8 +16,11 @@ const MIN_KEY_LEN: usize = 64;
 /// Reads a file that a flag names. The error includes the path, unless that could be a key.
 pub fn read(path: &Path) -> Result<Vec<u8>, String> {
     read_limited(path).map_err(|error| {
-        let len = path.as_os_str().len();
-        if path.is_relative() && len >= MIN_KEY_LEN {
+        let text = path.to_string_lossy();
+        let len = text.len();
+        // Base64 has no dot, and most file names have one.
+        let may_be_key = text.contains("-----") || !text.contains('.');
+        if path.is_relative() && len >= MIN_KEY_LEN && may_be_key {
             return format!(
                 "cannot read a relative path of {len} bytes, which is not shown because it could \
                  be a key: {error}; expected the path of a file, not its contents"
@@ -70,6 +73,13 @@ mod tests {
 
     fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn a_missing_file_is_named_unless_its_path_could_be_a_key() {
+        let path = format!("{}ca.crt", "certs/".repeat(20));
+        assert!(read(Path::new(&path)).unwrap_err().contains(&path));
+        assert!(!read(Path::new(&"MIGH/".repeat(20))).unwrap_err().contains("MIGH"));
     }
 
     #[test]
