@@ -287,9 +287,9 @@ fn raft_limits(settings: &Settings) -> raft::Limits {
     limits.max_applying_entries = settings.max_applying_entries;
     limits.max_unapplied_bytes = settings.max_unapplied_bytes;
     limits.cached_entries = settings.cached_entries;
-    limits.compaction_batch = settings.snapshot_count;
-    limits.trailing_entries = settings.snapshot_catchup_entries;
-    limits.catch_up_bytes = settings.catchup_bytes as usize;
+    limits.compaction_batch = settings.compaction_batch;
+    limits.trailing_entries = settings.trailing_entries;
+    limits.catch_up_bytes = settings.catch_up_bytes as usize;
     limits
 }
 

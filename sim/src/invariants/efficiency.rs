@@ -166,7 +166,7 @@ impl Checker for Efficiency {
         turn: &Turn,
         orders: &[SnapshotTask],
     ) -> Check {
-        let retention = cluster.plan.settings.catchup_bytes as usize;
+        let retention = cluster.plan.settings.catch_up_bytes as usize;
         let applied = turn.after.applied.0 as usize;
         for order in orders {
             let SnapshotTask::Read { to, offset, .. } = *order else { continue };

@@ -242,7 +242,7 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
             )),
         "catchup_check" => needs(all.machines() >= 3, "three members")
             .and(needs(
-                all.snapshot_count.max(all.snapshot_catchup_entries) <= 100,
+                all.compaction_batch.max(all.trailing_entries) <= 100,
                 "snapshot-count and snapshot-catchup-entries of at most 100",
             ))
             .and(needs(

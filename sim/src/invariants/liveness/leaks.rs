@@ -83,8 +83,7 @@ fn leftover_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {
     // Entries that changed nothing may wait for the next ones that do.
     let kept = running.stored.0.saturating_sub(view.base.index.0);
     if kept
-        >= cluster.plan.settings.snapshot_catchup_entries
-            + cluster.plan.settings.snapshot_count.max(1)
+        >= cluster.plan.settings.trailing_entries + cluster.plan.settings.compaction_batch.max(1)
     {
         return Some(("entries in its log", kept));
     }

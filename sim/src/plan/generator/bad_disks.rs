@@ -61,7 +61,7 @@ fn single_fault(seed: u64, rng: KeyedRng) -> Plan {
         ..Settings::DEFAULT
     };
     if rng.named("snapshots").below(2) == 0 {
-        (settings.snapshot_count, settings.snapshot_catchup_entries) = (20, 20);
+        (settings.compaction_batch, settings.trailing_entries) = (20, 20);
         (settings.backend_batch_interval, settings.backend_sync_interval) = (SECOND, SECOND);
         settings.wal_segment_bytes = 4096;
     }

@@ -30,7 +30,7 @@ impl PlanBuilder {
             self.settings.catchup_check = true;
             self.settings.snapshot_chunk_bytes = self.settings.snapshot_chunk_bytes.max(300);
         } else {
-            self.settings.catchup_bytes = self.pick(&[1, 300, Settings::DEFAULT.catchup_bytes]);
+            self.settings.catch_up_bytes = self.pick(&[1, 300, Settings::DEFAULT.catch_up_bytes]);
         }
     }
 

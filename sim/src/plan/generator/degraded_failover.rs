@@ -64,8 +64,8 @@ impl Plan {
     fn kill_during_backend_recovery(&mut self, at: Micros, follower: u8) {
         let (target, settings) = (Target::Member(follower), &mut self.settings);
         // With a complete WAL, the follower would rebuild its backend alone.
-        settings.snapshot_count = settings.snapshot_count.min(8);
-        settings.snapshot_catchup_entries = settings.snapshot_catchup_entries.min(8);
+        settings.compaction_batch = settings.compaction_batch.min(8);
+        settings.trailing_entries = settings.trailing_entries.min(8);
         self.add_fault_at(at, RESTART, FaultKind::LoseBackend(target));
         self.add_fault_at(
             at + RESTART + MILLI,

@@ -26,8 +26,8 @@ impl Plan {
             heartbeat_interval: 40 * MILLI,
             election_timeout: 200 * MILLI,
             wal_segment_bytes: 4096,
-            snapshot_count: 1,
-            snapshot_catchup_entries: 1,
+            compaction_batch: 1,
+            trailing_entries: 1,
             backend_batch_interval: 100 * MILLI,
             backend_sync_interval: 100 * MILLI,
             ..SERVER

@@ -34,8 +34,8 @@ impl PlanBuilder {
             heartbeat_interval: 100 * MILLI,
             election_timeout: SECOND,
             latency,
-            snapshot_count: 4,
-            snapshot_catchup_entries: 50,
+            compaction_batch: 4,
+            trailing_entries: 50,
             snapshot_chunk_bytes: SIZE.into(),
             // A client that pauses after each page could not read this many keys one at a time.
             range_step_keys: 100,

@@ -59,11 +59,8 @@ impl PlanBuilder {
     /// slow that a snapshot takes many election timeouts.
     fn slow_snapshot(&mut self, rng: KeyedRng) {
         let settings = &mut self.settings;
-        (
-            settings.snapshot_count,
-            settings.snapshot_catchup_entries,
-            settings.snapshot_chunk_bytes,
-        ) = (2, 0, 1);
+        (settings.compaction_batch, settings.trailing_entries, settings.snapshot_chunk_bytes) =
+            (2, 0, 1);
         let (election, duration) = (settings.election_timeout, settings.duration);
         let target = Target::Member(rng.named("member").below(settings.members) as u8 + 1);
         let at = duration / 4 / MILLI * MILLI;

@@ -19,7 +19,7 @@ const OF_THE_TEST: [&str; 4] = ["Background faults", "Clients", "Operators", "Fu
 /// The other settings that a real cluster can have at zero or off.
 const OPTIONAL: &str = "spare_machines bootstrap old_release_member old_release_count \
     base_level_count feature_rollbacks small_worlds max_election_timeout \
-    snapshot_catchup_entries auto_compaction_retention corrupt_check_interval jitter bandwidth \
+    trailing_entries auto_compaction_retention corrupt_check_interval jitter bandwidth \
     upload_queue jitter_period undialable_member dead_peer_urls";
 
 /// The mechanisms under which no message is duplicated or reordered.

@@ -338,12 +338,12 @@ impl PlanBuilder {
             disk_write_latency: self.short_span(20, 200),
             fsync_latency: self.short_span(100, 4 * MILLI),
             wal_segment_bytes: self.pick(&[4, 8, 16, 64]) << 10,
-            snapshot_count: if is_lagging {
+            compaction_batch: if is_lagging {
                 self.pick(&[4, 8])
             } else {
                 self.pick(&[8, 32, 128, 1000])
             },
-            snapshot_catchup_entries: if is_lagging {
+            trailing_entries: if is_lagging {
                 self.pick(&[0, 2, 4])
             } else {
                 self.pick(&[0, 8, 32, 1000])

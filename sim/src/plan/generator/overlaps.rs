@@ -58,7 +58,7 @@ fn prolong_activities(settings: &mut Settings, rng: KeyedRng) {
     settings.read_error_every = pick("errors", &[0, 0, 300, 1000]);
     settings.apply_step_delay = pick("steps", &[1, 4, 10]) * MILLI;
     settings.backups = rng.named("backups").below(2) == 0;
-    (settings.snapshot_count, settings.snapshot_catchup_entries) = (4, 2);
+    (settings.compaction_batch, settings.trailing_entries) = (4, 2);
     settings.backend_sync_interval = 100 * MILLI;
     // With the smallest steps, the additional data would outlast the run.
     settings.range_step_keys = settings.range_step_keys.max(pick("range", &[5, 50]));

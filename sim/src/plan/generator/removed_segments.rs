@@ -25,8 +25,8 @@ impl PlanBuilder {
         }
         (
             self.settings.wal_segment_bytes,
-            self.settings.snapshot_count,
-            self.settings.snapshot_catchup_entries,
+            self.settings.compaction_batch,
+            self.settings.trailing_entries,
         ) = (4 << 10, 32, 0);
         for op in &mut *ops {
             if let Request::Put(put) = &mut op.request {

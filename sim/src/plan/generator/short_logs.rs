@@ -22,11 +22,11 @@ impl PlanBuilder {
         if self.settings.members < 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
-        (self.settings.snapshot_count, self.settings.snapshot_catchup_entries) = (2, 0);
+        (self.settings.compaction_batch, self.settings.trailing_entries) = (2, 0);
         // No follower can catch up under load if the log outgrows its retention during every
         // snapshot.
         if !self.settings.catchup_check {
-            self.settings.catchup_bytes = 1;
+            self.settings.catch_up_bytes = 1;
         }
         let election = self.settings.election_timeout;
         let mut at = SECOND;

@@ -36,7 +36,7 @@ pub(super) fn draw(settings: &mut Settings) {
     if rng.named("spoils").happens(CORRUPT_CHUNKS_PPM) {
         settings.corrupt_chunk_every = pick("spoiled", &[1, 1, 2, 5]);
         // Otherwise members would rarely need a snapshot.
-        (settings.snapshot_count, settings.snapshot_catchup_entries) =
-            (settings.snapshot_count.min(4), settings.snapshot_catchup_entries.min(2));
+        (settings.compaction_batch, settings.trailing_entries) =
+            (settings.compaction_batch.min(4), settings.trailing_entries.min(2));
     }
 }

@@ -116,11 +116,11 @@ settings! {
         /// messages. Needs `peer-streams`.
         bulk_fragments: bool = false, Switch;
         /// Applied entries between Raft log truncations.
-        snapshot_count: u64 = 10_000, COUNT;
+        compaction_batch: u64 = 10_000, COUNT;
         /// Applied entries retained for lagging followers.
-        snapshot_catchup_entries: u64 = 5000, COUNT;
+        trailing_entries: u64 = 5000, COUNT;
         /// Bytes of the Raft log retained for a follower that receives a snapshot.
-        catchup_bytes: u64 = 64 << 20, POSITIVE;
+        catch_up_bytes: u64 = 64 << 20, POSITIVE;
         /// Applied entries that stay in memory after all members have them.
         cached_entries: u64 = 1000, POSITIVE;
         /// Unacknowledged bytes of entries per follower. A follower catches up only if this exceeds

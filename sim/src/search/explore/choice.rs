@@ -77,7 +77,7 @@ fn parts(plan: &Plan) -> Vec<u64> {
     let changed = settings.differences(&Numbers::default().decode());
     let mut parts: Vec<u64> = changed.iter().map(|it| fold(it.keyword().as_bytes())).collect();
     // The size of the cluster and the length of its logs change how members catch up.
-    for (name, value) in [("size", settings.members), ("log length", settings.snapshot_count)] {
+    for (name, value) in [("size", settings.members), ("log length", settings.compaction_batch)] {
         parts.push(fold(name.as_bytes()) ^ u64::from(value.max(1).ilog2()));
     }
     for fault in &plan.faults {
