@@ -51,8 +51,8 @@ type Start = dyn Fn(&Sim) -> Process<()> + Sync;
 pub struct Test {
     seeds: Range<u64>,
     seeded_faults: bool,
-    aimed_faults: bool,
-    server_mechanisms: bool,
+    /// `None` follows `seeded_faults`.
+    aimed_faults: Option<bool>,
     is_on_tokio: bool,
     time_limit: Duration,
     shrink_limit: Duration,
@@ -91,8 +91,7 @@ impl Test {
         Self {
             seeds: 0..100,
             seeded_faults: true,
-            aimed_faults: false,
-            server_mechanisms: false,
+            aimed_faults: None,
             is_on_tokio: false,
             time_limit: Duration::from_secs(600),
             shrink_limit: Duration::from_secs(30),
@@ -117,14 +116,10 @@ impl Test {
     /// Sets whether the seed also aims faults at the application's leases, locks, deadlines, writes
     /// and watches. They last as long as its TTLs and deadlines require, and do not count toward
     /// the time limit. No member's clock then runs fast, so no lease expires early.
+    ///
+    /// They are on by default, unless [`Self::seeded_faults`] is off.
     pub fn aimed_faults(self, aimed_faults: bool) -> Self {
-        Self { aimed_faults, ..self }
-    }
-
-    /// Sets whether the members run every mechanism of today's server, such as its ordered peer
-    /// streams. Otherwise they run those of 0.4.0, so that the seeds of older tests keep their runs.
-    pub fn server_mechanisms(self, server_mechanisms: bool) -> Self {
-        Self { server_mechanisms, ..self }
+        Self { aimed_faults: Some(aimed_faults), ..self }
     }
 
     /// Gives the test and each process a tokio runtime on the simulated clock, so that they can use
@@ -262,11 +257,7 @@ impl Test {
         let runtime = Runtime::new(seed);
         let recorder = replay.map(|_| Recorder::default());
         let reader = recorder.as_ref().map(|it| it.reader(None));
-        let session = if self.server_mechanisms {
-            Session::with_server_mechanisms(seed, reader)
-        } else {
-            Session::new(seed, reader)
-        };
+        let session = Session::new(seed, reader);
         let sim = runtime.block_on(async {
             Sim::new(Cluster::new(session, Duration::ZERO), Arc::clone(errors), options)
         });
@@ -354,7 +345,7 @@ impl Test {
             sim.0.cluster.with(|session| session.fail("no first leader was elected".to_owned()));
             return None;
         }
-        if self.aimed_faults {
+        if self.aimed_faults.unwrap_or(self.seeded_faults) {
             sim.start_aimed_faults(MAX_TIME);
             sim.0.injector.background.spawn(leases::extend_calm_minutes(sim.clone()));
         }

@@ -36,7 +36,7 @@ async fn busy(channel: Channel) -> Result {
 #[test]
 fn a_replay_is_exact_even_if_a_process_is_killed() {
     for seed in 0..18 {
-        let test = Test::new().on_tokio().aimed_faults(true).shrink_limit(Duration::ZERO);
+        let test = Test::new().on_tokio().shrink_limit(Duration::ZERO);
         let result = test.seeds(seed..seed + 1).try_run(async |sim| {
             let [first, _second] = ["first", "second"].map(|name| sim.spawn(name, busy));
             sleep(2 * SECOND).await;
@@ -150,7 +150,7 @@ fn no_timer_is_early() {
 
 #[test]
 fn an_acknowledged_put_survives_faults() {
-    Test::new().on_tokio().aimed_faults(true).seeds(0..20).run(async |sim| {
+    Test::new().on_tokio().seeds(0..20).run(async |sim| {
         let mut client = Client::connect([sim.channel().url()?], None).await?;
         while client.put("key", "value", None).await.is_err() {}
         sim.heal().await;

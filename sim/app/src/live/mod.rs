@@ -102,8 +102,7 @@ impl LiveCluster {
             *url = format!("http://{}", listener.local_addr()?);
         }
         let tail = Tail::default();
-        let mut session =
-            Session::with_server_mechanisms(seed, (!is_endless).then(|| tail.reader()));
+        let mut session = Session::new(seed, (!is_endless).then(|| tail.reader()));
         if is_endless {
             session.stop_checking();
         } else {

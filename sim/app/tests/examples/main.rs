@@ -22,10 +22,6 @@ enum Version {
     Fixed,
 }
 
-fn aimed() -> Test {
-    Test::new().server_mechanisms(true).aimed_faults(true)
-}
-
 async fn connect(channel: Channel) -> Result<Client> {
     Ok(Client::from_channel(channel.with_timeout(Duration::from_secs(5)).into(), None).await?)
 }
@@ -43,18 +39,18 @@ async fn invoices_are_unique(sim: Sim, ttl: u16, version: Version) -> Result {
 #[test]
 #[should_panic = "an invoice was issued twice"]
 fn lock_broken() {
-    aimed().seeds(0..100).run(|sim| invoices_are_unique(sim, 30, Version::Broken));
+    Test::new().seeds(0..100).run(|sim| invoices_are_unique(sim, 30, Version::Broken));
 }
 
 #[test]
 fn lock_fixed() {
-    aimed().seeds(0..1000).run(|sim| invoices_are_unique(sim, 2, Version::Fixed));
+    Test::new().seeds(0..1000).run(|sim| invoices_are_unique(sim, 2, Version::Fixed));
 }
 
 #[test]
 fn lock_fixed_with_long_ttls() {
-    aimed().seeds(0..50).run(|sim| invoices_are_unique(sim, 30, Version::Fixed));
-    aimed().seeds(0..10).run(|sim| invoices_are_unique(sim, 300, Version::Fixed));
+    Test::new().seeds(0..50).run(|sim| invoices_are_unique(sim, 30, Version::Fixed));
+    Test::new().seeds(0..10).run(|sim| invoices_are_unique(sim, 300, Version::Fixed));
 }
 
 async fn increments_count_once(sim: Sim, version: Version) -> Result {
@@ -76,12 +72,12 @@ async fn increments_count_once(sim: Sim, version: Version) -> Result {
 #[test]
 #[should_panic = "the counter is wrong"]
 fn counter_broken() {
-    aimed().seeds(0..100).run(|sim| increments_count_once(sim, Version::Broken));
+    Test::new().seeds(0..100).run(|sim| increments_count_once(sim, Version::Broken));
 }
 
 #[test]
 fn counter_fixed() {
-    aimed().seeds(0..1000).run(|sim| increments_count_once(sim, Version::Fixed));
+    Test::new().seeds(0..1000).run(|sim| increments_count_once(sim, Version::Fixed));
 }
 
 async fn registry_converges(sim: Sim, version: Version) -> Result {
@@ -108,12 +104,12 @@ async fn registry_converges(sim: Sim, version: Version) -> Result {
 #[test]
 #[should_panic = "the registry is stale"]
 fn registry_broken() {
-    aimed().seeds(0..100).run(|sim| registry_converges(sim, Version::Broken));
+    Test::new().seeds(0..100).run(|sim| registry_converges(sim, Version::Broken));
 }
 
 #[test]
 fn registry_fixed() {
-    aimed().seeds(0..1000).run(|sim| registry_converges(sim, Version::Fixed));
+    Test::new().seeds(0..1000).run(|sim| registry_converges(sim, Version::Fixed));
 }
 
 /// Returns the seeds below 100 that fail, all of them with `error`.
@@ -132,10 +128,10 @@ fn failing_seeds(
 fn aimed_faults_expose_each_mistake_in_a_fifth_of_the_seeds() {
     for ttl in [2, 30, 300] {
         let lock = move |sim| invoices_are_unique(sim, ttl, Version::Broken);
-        assert_eq!(failing_seeds(aimed(), "twice", lock).take(20).count(), 20, "TTL {ttl}");
+        assert_eq!(failing_seeds(Test::new(), "twice", lock).take(20).count(), 20, "TTL {ttl}");
     }
     let counter = |sim| increments_count_once(sim, Version::Broken);
-    assert_eq!(failing_seeds(aimed(), "wrong", counter).take(20).count(), 20);
+    assert_eq!(failing_seeds(Test::new(), "wrong", counter).take(20).count(), 20);
     let registry = |sim| registry_converges(sim, Version::Broken);
-    assert_eq!(failing_seeds(aimed(), "stale", registry).take(20).count(), 20);
+    assert_eq!(failing_seeds(Test::new(), "stale", registry).take(20).count(), 20);
 }

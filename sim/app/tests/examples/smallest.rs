@@ -3,7 +3,7 @@ use quorate_sim_app::Test;
 
 #[test]
 fn an_acknowledged_put_survives_faults() {
-    Test::new().server_mechanisms(true).aimed_faults(true).run(async |sim| {
+    Test::new().run(async |sim| {
         let mut client = Client::from_channel(sim.channel().into(), None).await?;
         while client.put("key", "value", None).await.is_err() {}
         madsim::time::sleep(std::time::Duration::from_secs(5)).await;

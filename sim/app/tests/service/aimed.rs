@@ -86,7 +86,7 @@ fn a_lease_expires_under_its_holder_outside_the_time_limit() {
 
 #[test]
 fn no_lease_expires_before_its_ttl() {
-    Test::new().aimed_faults(true).run(async |sim| {
+    Test::new().run(async |sim| {
         if let Ok(Some(unrenewed)) = hold_lease(&sim, 4).await {
             assert!(unrenewed >= 4 * SECOND, "{unrenewed:?}");
         }
@@ -112,7 +112,7 @@ fn a_test_that_retries_forever_reaches_its_time_limit() {
 
 #[test]
 fn no_call_fails_after_healing() {
-    Test::new().seeds(0..30).aimed_faults(true).run(async |sim| {
+    Test::new().seeds(0..30).run(async |sim| {
         let _ = madsim::time::timeout(SECOND, hold_lease(&sim, 100)).await;
         sim.heal().await;
         let client = Client::new(sim.channel().with_timeout(SECOND));
