@@ -18,10 +18,8 @@ publish-attributes off
 feature-levels off
 heartbeat-interval 400ms
 election-timeout 2s
-fast-failover off
-peer-connections off
+network messages
 disk-reports off
-value-cache off
 wal-segment-bytes 65536
 backend-batch-interval 100ms
 backend-sync-interval 1s

@@ -11,7 +11,7 @@ pub(crate) fn observe(cluster: &mut Cluster, member: usize) {
     let store = &running.store;
     cluster.out.counters.overlaps.observe(|activity| match activity {
         Activity::Apply => running.applier.is_suspended(),
-        Activity::Load => running.loads.len() + running.loader.len() > 0,
+        Activity::Load => running.hub_load.is_some() || running.loader.len() > 0,
         Activity::Response => running.readers.responses() + running.open_pages.len() > 0,
         Activity::Watch => running.hub.has_unsynced(),
         Activity::Evict => store.has_to_archive(),

@@ -153,10 +153,6 @@ fn apply_one(
     member: usize,
     entry: &Entry,
 ) -> Result<Option<Effects>, Violation> {
-    let takes_steps = cluster.plan.settings.value_cache;
-    if !takes_steps {
-        cluster.raft_model.on_apply(member, entry)?;
-    }
     hooks.checker.before_apply(cluster, member, entry)?;
     let is_first = cluster.ledger.applied.is_first(entry.index.0);
     let command = is_first.then(|| Command::decode(entry.command.clone()).unwrap_or_default());
@@ -168,7 +164,7 @@ fn apply_one(
     let is_awaited = |id| running.waiters.is_own(id);
     let is_watched = running.hub.backlog.is_open();
     running.applier.has_watchers = is_watched;
-    let before = takes_steps.then(|| Visible::of(&running.store));
+    let before = Visible::of(&running.store);
     let (entries, resumes) = (std::slice::from_ref(entry), running.applier.is_suspended());
     let step = || running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
     let step = match backend_reads::step(step) {
@@ -180,7 +176,7 @@ fn apply_one(
     };
     let (name, index) = (Name(member), entry.index);
     if step.entries == 0 {
-        let change = before.and_then(|before| Visible::of(&running.store).change_since(&before));
+        let change = Visible::of(&running.store).change_since(&before);
         trace_suspension(cluster, member, entry);
         let Some(change) = change else { return Ok(None) };
         let what = format!("{name} has not finished entry {index}, but readers see {change}");
@@ -199,9 +195,7 @@ fn apply_one(
     if step.lacks_previous && is_watched {
         watch_hub::reopen_hub(cluster, member);
     }
-    if takes_steps {
-        cluster.raft_model.on_apply(member, entry)?;
-    }
+    cluster.raft_model.on_apply(member, entry)?;
     let check = cluster.raft_model.on_state(member, entry.index, state);
     check.map_err(|violation| cluster.ledger.applied.with_difference(violation, &step.effects))?;
     hooks.checker.on_store_change(cluster, member)?;

@@ -18,7 +18,7 @@ use super::archive_faults::{self, ArchiveFaults};
 use super::hooks::Hooks;
 use super::symptoms::Symptom;
 use super::timeline::Phase;
-use super::{CLUSTER, Cluster, Name, applier, backend_reads, values};
+use super::{CLUSTER, Cluster, Name, applier, backend_reads};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::Micros;
@@ -128,8 +128,7 @@ pub(crate) fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !is_enabled(cluster) {
         return;
     }
-    let (config, now, values) =
-        (config(cluster, member), now(cluster, member), values::new(cluster));
+    let (config, now, values) = (config(cluster, member), now(cluster, member), Values::deferred());
     let seed = cluster.keyed_rng("generations").of(member as u64).of(cluster.hosts[member].boots);
     let data = &cluster.hosts[member].data;
     let (record, state) = (data.generations.clone(), data.backup_state.clone());

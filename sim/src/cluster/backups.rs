@@ -7,7 +7,7 @@ use quorate_core::types::{LeaseId, Seconds};
 
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, backend_reads, values};
+use super::{Cluster, Name, backend_reads};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 
@@ -50,7 +50,7 @@ pub(crate) fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     // A backup blocks the removal of compacted history, which must finish before the run does.
     let may_begin =
         cluster.timeline.phase == Phase::Safety && (cluster.now / PERIOD).is_multiple_of(2);
-    let values = values::new(cluster);
+    let values = Values::deferred();
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(mut active) = running.backup.take() else {
         if !may_begin {

@@ -38,8 +38,3 @@ impl Body {
         Poll::Ready(Ok(mem::take(&mut self.sent).into()))
     }
 }
-
-/// Whether bodies wait for the loader. In other plans, they read the backend in no time.
-pub(crate) fn waits_for_loads(settings: &Settings) -> bool {
-    settings.value_cache && settings.load_threads > 0
-}

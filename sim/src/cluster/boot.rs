@@ -218,7 +218,7 @@ fn assemble(
         store,
         entries: Vec::new(),
         applier: values::applier(cluster, member),
-        loads: values::SlowLoads::default(),
+        hub_load: None,
         loader: Loader::new(&cluster.plan.settings),
         corrupted: None,
         image: Image::new(FULL_BATCH_BYTES),

@@ -72,9 +72,6 @@ fn change(
 ) -> bool {
     let Some(running) = cluster.hosts[member].running() else { return false };
     let store = &mut running.store;
-    if !cluster.plan.settings.value_cache {
-        return step(store);
-    }
     let in_memory = |store: &Store| store.records_in_memory().map(|it| it.0).collect::<Vec<_>>();
     let (before, bytes_before) = (in_memory(store), store.cached_bytes());
     let was_full = step(store);

@@ -252,7 +252,7 @@ fn record_writes(
 
 pub(crate) fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
     cluster.out.symptoms.note(member, Symptom::SendsTo(index_of(envelope.to)));
-    if cluster.plan.settings.peer_streams {
+    if cluster.plan.settings.has_peer_streams() {
         return streams::send(cluster, member, envelope, size);
     }
     let over = match links::route(cluster, member, index_of(envelope.to)) {

@@ -157,7 +157,7 @@ fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
             sender.map(|it| DiskReport::decode(&it.consensus.disk_report(id(peer)).encode()));
         let theirs = sender.and_then(|it| it.disks.delivered.get(&id(peer)));
         let facts = theirs.map_or(facts, |(it, _)| Facts { recipient_last: it.last, ..facts });
-        if let Some(report) = report.filter(|_| cluster.plan.settings.peer_streams) {
+        if let Some(report) = report.filter(|_| cluster.plan.settings.has_peer_streams()) {
             streams::send_frame(cluster, member, peer, streams::Frame::DiskReport(report, facts));
         } else if links::has_live_route(cluster, member, peer)
             && let Some(arrival) = cluster.network.report_arrival(cluster.now, member, peer)

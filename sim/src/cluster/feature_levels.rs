@@ -30,7 +30,7 @@ pub(crate) struct ProcessLevels {
     is_base_level: bool,
     needs_upgrade: bool,
     reported: ReportedLevels,
-    /// Without `peer-connections`, the boot of each peer at the latest handshake.
+    /// With `network messages`, the boot of each peer at the latest handshake.
     met: Vec<Option<u64>>,
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn after_turn(cluster: &mut Cluster, hooks: &mut Hooks, member: usize
     if !cluster.plan.settings.feature_levels {
         return;
     }
-    if !cluster.plan.settings.peer_connections {
+    if !cluster.plan.settings.has_peer_connections() {
         meet_reachable_peers(cluster, hooks, member);
     }
     let levels = &cluster.levels[member];

@@ -9,7 +9,7 @@ use quorate_core::member::{Consensus, Inbox, View};
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::router::{KeepAlives, Limits, Route, Waiters};
 use quorate_core::startup::{Admission, Started};
-use quorate_core::store::{Applier, Batch, Held, Image, Revision, Store};
+use quorate_core::store::{Applier, Batch, Held, Image, Revision, Store, Values};
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{Index, LeaseId, RequestId};
 use quorate_core::wal::{FileOp, Unsynced, Wal, Write};
@@ -33,7 +33,6 @@ use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
 use super::stream_queues::StreamQueues;
 use super::v2_expiry::V2ExpiryState;
-use super::values::SlowLoads;
 use super::watch_hub::HubActor;
 use crate::base::time::Micros;
 use crate::env::archive::History;
@@ -171,7 +170,8 @@ pub(crate) struct Running {
     pub store: Store,
     pub entries: Vec<Entry>,
     pub applier: Applier,
-    pub loads: SlowLoads,
+    /// A slow load of the watch hub, which finishes at a later tick.
+    pub hub_load: Option<Values>,
     pub loader: Loader,
     /// A record that this process cannot read correctly, and how often it has loaded it.
     pub corrupted: Option<(Revision, u32)>,

@@ -13,7 +13,7 @@ use quorate_core::router::Response;
 use quorate_core::store::{Found, FoundTxn, InParts, OmittedPairs, Values};
 use quorate_core::types::RequestId;
 
-use super::body::{self, Body};
+use super::body::Body;
 use super::event::ReadEvent;
 use super::hooks::Hooks;
 use super::loader::{self, Purpose, Waiter};
@@ -97,10 +97,10 @@ pub(crate) fn begin(
     let (number, body) = (lazy.last, Body::new(message, settings));
     lazy.all.insert(number, LazyResponse { origin, kind, revision, body });
     // The check of a JWT compares its response with the permissions of this instant.
-    if body::waits_for_loads(settings) && !matches!(origin, CallOrigin::Signed(..)) {
-        router::schedule(cluster, member, 1, ReadEvent::ResponseBegins(number));
-    } else {
+    if matches!(origin, CallOrigin::Signed(..)) {
         send(cluster, hooks, member, number, Values::default());
+    } else {
+        router::schedule(cluster, member, 1, ReadEvent::ResponseBegins(number));
     }
 }
 

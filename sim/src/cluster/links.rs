@@ -66,7 +66,7 @@ pub(crate) enum Route {
 
 /// Creates the links of a new process, by peer.
 pub(crate) fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerLink> {
-    if !cluster.plan.settings.peer_connections {
+    if !cluster.plan.settings.has_peer_connections() {
         return BTreeMap::new();
     }
     let peer_link = || PeerLink {
@@ -94,7 +94,9 @@ pub(crate) fn peer_urls(cluster: &Cluster) -> usize {
 
 /// Whether a member reports refused connections to Raft.
 pub(crate) fn has_fast_failover(cluster: &Cluster, member: usize) -> bool {
-    cluster.plan.settings.fast_failover && !cluster.runs_old_release(member)
+    cluster.plan.settings.fast_failover
+        && cluster.plan.settings.has_peer_connections()
+        && !cluster.runs_old_release(member)
 }
 
 /// Whether a member has a connection to a peer, or a dial in progress.
@@ -121,7 +123,7 @@ pub(crate) fn update_peer_urls(
 
 /// Returns the path for a message from `member` to `to`.
 pub(crate) fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
-    if !cluster.plan.settings.peer_connections {
+    if !cluster.plan.settings.has_peer_connections() {
         return Route::Any;
     }
     let Some(end) = peer_link(cluster, member, to).and_then(|peer_link| peer_link.route) else {
@@ -161,7 +163,7 @@ pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, tick
         running.log_ins.order.tick(Ticks(ticks));
     }
     passwords::check_passwords(cluster, member);
-    let peers = if !cluster.plan.settings.peer_connections { 0 } else { cluster.hosts.len() };
+    let peers = if !cluster.plan.settings.has_peer_connections() { 0 } else { cluster.hosts.len() };
     for peer in 0..peers {
         step_link(cluster, hooks, member, peer, Input::Tick(Ticks(ticks)));
     }
@@ -261,7 +263,7 @@ pub(crate) fn are_connected(cluster: &Cluster) -> bool {
                 .peer_links()
                 .is_some_and(|peer_links| peer_links[&peer].link.is_reached())
     };
-    !cluster.plan.settings.peer_connections
+    !cluster.plan.settings.has_peer_connections()
         || (0..cluster.hosts.len()).filter(in_service).all(|member| {
             (0..cluster.hosts.len())
                 .filter(in_service)
@@ -283,7 +285,8 @@ pub(crate) fn has_live_route(cluster: &Cluster, member: usize, peer: usize) -> b
     let is_live = |end: End| {
         cluster.network.connections.carries(end) && live_owner(cluster, end.other()).is_some()
     };
-    !cluster.plan.settings.peer_connections || route_to(cluster, member, peer).is_some_and(is_live)
+    !cluster.plan.settings.has_peer_connections()
+        || route_to(cluster, member, peer).is_some_and(is_live)
 }
 
 fn route_to(cluster: &Cluster, member: usize, peer: usize) -> Option<End> {
@@ -348,7 +351,7 @@ fn handle_output(
         }
         Output::Beat(id, beat) => {
             let Some(end) = peer_link.open.get(&id).copied() else { return };
-            if cluster.plan.settings.peer_streams {
+            if cluster.plan.settings.has_peer_streams() {
                 streams::write(cluster, end, streams::Frame::Beat(beat));
             } else {
                 send_signal(cluster, end, Signal::Beat(beat));
@@ -437,7 +440,7 @@ fn on_incoming(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     cluster.network.connections.accept(end, EndOwner { host, boot, id });
     if [host, peer]
         .iter()
-        .all(|it| cluster.plan.settings.bulk_fragments && !cluster.runs_old_release(*it))
+        .all(|it| cluster.plan.settings.has_peer_streams() && !cluster.runs_old_release(*it))
     {
         cluster.network.connections.enable_fragments(end);
     }

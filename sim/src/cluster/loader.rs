@@ -110,7 +110,7 @@ impl fmt::Display for Purpose {
 }
 
 pub(crate) fn max_threads(settings: &Settings) -> NonZeroUsize {
-    NonZeroUsize::new(settings.load_threads as usize).unwrap_or(NonZeroUsize::MAX)
+    NonZeroUsize::new(settings.load_threads as usize).expect("`load-threads` is positive")
 }
 
 /// Queues a load.

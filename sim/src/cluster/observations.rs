@@ -18,8 +18,7 @@ pub(crate) struct Observing {
 
 impl Observing {
     pub(crate) fn new(settings: &Settings) -> Option<Box<Self>> {
-        let is_checked = settings.diagnosis_check || settings.slow_link_check;
-        (is_checked && settings.bulk_fragments).then(Box::default)
+        (settings.diagnosis_check || settings.slow_link_check).then(Box::default)
     }
 }
 

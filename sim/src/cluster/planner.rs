@@ -23,7 +23,6 @@ use super::{
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
-use crate::env::archive::History;
 use crate::env::data_directory::DirectoryReader;
 
 /// A startup in progress.
@@ -52,7 +51,6 @@ pub(crate) fn new_startup(cluster: &Cluster, member: usize) -> Startup {
 /// Runs a startup until it has to wait for the disk or for a peer.
 pub(crate) fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let identity = Identity { cluster: CLUSTER, member: id(member) };
-    let recent = History::recent(cluster.plan.settings.recent_changes);
     let cache = values::cache(cluster, member);
     loop {
         let host = &mut cluster.hosts[member];
@@ -67,7 +65,7 @@ pub(crate) fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member:
             Some(Operation::Report(notice)) => check_notice(cluster, member, &notice)?,
             Some(operation) => host.data.execute(operation),
             None => {
-                let mut dir = DirectoryReader { data: &host.data, recent, cache };
+                let mut dir = DirectoryReader { data: &host.data, cache: Some(cache) };
                 let advertised = |members: &[Member]| {
                     members.iter().map(|it| NodeId(it.id)).filter(|it| *it == id(member)).collect()
                 };

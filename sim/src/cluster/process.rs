@@ -102,7 +102,6 @@ pub(crate) fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, pow
         Stage::Starting(_) | Stage::Waiting(_) => cluster.out.count(Counter::StartCrashes),
         Stage::Running(mut running) => {
             lost.extend(running.waiters.stop().chain(running.calls).map(|call| call.origin()));
-            lost.extend(running.loads.calls.iter().map(|(origin, _)| *origin));
             lost.extend(running.loader.calls().chain(running.responses.calls()));
         }
     }

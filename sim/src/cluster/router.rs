@@ -261,7 +261,7 @@ pub(crate) fn on_read_event(
     }
 }
 
-/// Loads the values that a call waits for, now or later.
+/// Queues the load of the values that a call waits for.
 fn load(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -269,20 +269,8 @@ fn load(
     origin: CallOrigin,
     mut route: Route,
 ) {
-    if cluster.plan.settings.load_threads > 0 {
-        let values = std::mem::take(route.values());
-        return loader::push(cluster, hooks, member, Waiter::Call(origin, Box::new(route)), values);
-    }
-    let is_slow = values::is_slow(cluster, member);
-    let Some(running) = cluster.hosts[member].running() else { return };
-    if is_slow {
-        running.loads.calls.push((origin, route));
-    } else if let Err(error) = values::load_for_call(cluster, hooks, member, origin, route) {
-        return backend_reads::exit(cluster, hooks, member, error);
-    } else {
-        cluster.wake_after(member, Actor::Router, step_delay(cluster));
-    }
-    backend_reads::exit_if_disk_fails(cluster, hooks, member);
+    let values = std::mem::take(route.values());
+    loader::push(cluster, hooks, member, Waiter::Call(origin, Box::new(route)), values);
 }
 
 /// Reads one page. `lacks_index` marks a newly admitted linearizable read, which has no read index

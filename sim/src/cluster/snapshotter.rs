@@ -73,19 +73,17 @@ impl Snapshots {
     }
 
     pub(crate) fn new(
-        cache: Option<(Recent, u64)>,
+        (recent, cache_bytes): (Recent, u64),
         member: usize,
         chunk_bytes: usize,
         snapshot_files: SnapshotFiles,
     ) -> Self {
         let identity = Identity { cluster: CLUSTER, member: id(member) };
-        let mut snapshotter = Snapshotter::new(identity, chunk_bytes, snapshot_files);
-        if let Some((recent, bytes)) = cache {
-            snapshotter = snapshotter.caching(recent, bytes);
-        }
+        let snapshotter =
+            Snapshotter::new(identity, chunk_bytes, snapshot_files).caching(recent, cache_bytes);
         Self {
             snapshotter,
-            values: cache.map_or_else(Values::default, |_| Values::deferred()),
+            values: Values::deferred(),
             orders: VecDeque::new(),
             ops: VecDeque::new(),
             persisting: None,
@@ -330,9 +328,7 @@ pub(crate) fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -
     let mut ready = running.snapshots.snapshotter.take_ready(snapshot);
     let history = values::attach(cluster, member, &mut ready);
     let host = &mut cluster.hosts[member];
-    if cluster.plan.settings.value_cache {
-        history.read_snapshot(host.data.snapshot_file(snapshot), ready.revision());
-    }
+    history.read_snapshot(host.data.snapshot_file(snapshot), ready.revision());
     let Some(running) = host.running() else { return Ok(()) };
     let (_, input) = quorate_core::member::install(&mut running.store, ready);
     std::mem::replace(&mut running.history, history).clear();
@@ -342,7 +338,7 @@ pub(crate) fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -
     running.installed_revision = Some(running.store.revision());
     running.held.note_retaining(false);
     running.held.note_blocked(false, Duration::from_micros(cluster.now));
-    let loads = running.loads.len() + running.loader.len();
+    let loads = usize::from(running.hub_load.is_some()) + running.loader.len();
     cluster.out.add(Counter::LoadsAcrossInstalls, loads as u64);
     cluster.out.add(Counter::ResponsesAcrossInstalls, running.readers.responses() as u64);
     let state = State::from(&running.store);

@@ -11,7 +11,7 @@ use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::store::{Pin, Values};
 use quorate_core::watch::{CloseReason, Message, StreamId, WatchInput};
 
-use super::body::{self, Body};
+use super::body::Body;
 use super::event::ReadEvent;
 use super::hooks::Hooks;
 use super::loader::{self, Waiter};
@@ -115,7 +115,7 @@ pub(crate) fn push(
 
 /// Sends messages until one waits for its client, for memory or for a load.
 pub(crate) fn flush(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, stream: StreamId) {
-    let (owner, waits) = (Owner::Stream(stream), body::waits_for_loads(&cluster.plan.settings));
+    let owner = Owner::Stream(stream);
     while let Some(running) = cluster.hosts[member].running() {
         let Some(queue) = running.streams.all.get_mut(&stream) else {
             return response_memory::close(cluster, hooks, member, owner);
@@ -128,7 +128,6 @@ pub(crate) fn flush(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, str
                 let response = message.response();
                 deliver(cluster, hooks, member, stream, response);
             }
-            Some(_) if !waits => load(cluster, hooks, member, stream, Values::default()),
             Some(Queued { message, .. }) => {
                 let (bytes, unread_since) = (message.lazy_memory(), queue.unread_since);
                 if !reserve(cluster, hooks, member, owner, (bytes, unread_since)) {

@@ -1,5 +1,5 @@
 //! Carries frames over byte streams, and drives the core's bulk channels, in plans with
-//! `peer-streams`.
+//! `network streams`.
 
 use std::time::Duration;
 
@@ -109,7 +109,7 @@ pub(crate) fn on_route(cluster: &mut Cluster, member: usize, peer: usize) {
 
 /// Runs before each turn of consensus that has a tick.
 pub(crate) fn tick(cluster: &mut Cluster, member: usize) {
-    if !cluster.plan.settings.bulk_fragments {
+    if !cluster.plan.settings.has_peer_streams() {
         return;
     }
     let now = local_time(cluster, member);

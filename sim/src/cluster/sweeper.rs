@@ -30,8 +30,7 @@ pub(crate) fn wake_sweeper(cluster: &mut Cluster, member: usize) {
 pub(crate) fn hash_step(cluster: &mut Cluster, member: usize) -> bool {
     let (settings, running) = (&cluster.plan.settings, cluster.hosts[member].running());
     let budget = (settings.compaction_batch_limit as usize).max(1);
-    let running =
-        running.filter(|it| settings.compaction_hashes && it.store.has_pending_compaction());
+    let running = running.filter(|it| it.store.has_pending_compaction());
     running.is_some_and(|running| running.store.hash_compaction(budget))
 }
 
@@ -54,7 +53,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         return wake_sweeper(cluster, member);
     }
     let [data, _] = disk_space::file_systems(cluster, member);
-    let usable = if cluster.plan.settings.retained_records { data.measured.usable() } else { 0 };
+    let usable = data.measured.usable();
     let Some(running) = cluster.hosts[member].running() else { return };
     let before = running.store.retained_bytes();
     let (swept, spill) = running.store.remove_or_retain_compacted(budget, usable);

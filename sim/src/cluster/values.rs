@@ -5,83 +5,57 @@
 
 use std::sync::Arc;
 
-use quorate_core::router::Route;
 use quorate_core::store::{Applier, Recent, Store, Values};
 
 use super::hooks::Hooks;
-use super::loader::Purpose;
-use super::router::{CallOrigin, PendingCall};
 use super::timeline::Phase;
-use super::{Cluster, backend_reads, cache, watch_hub};
+use super::{Cluster, backend_reads, watch_hub};
 use crate::base::time::Micros;
-use crate::env::archive::{History, ReadError};
+use crate::env::archive::History;
 use crate::plan::{Actor, Limit};
 
 const UNLIMITED: u64 = u32::MAX as u64;
 
-/// The slow loads that are not queued (`loader.rs`). They finish at later ticks, in any order.
-#[derive(Debug, Default)]
-pub(crate) struct SlowLoads {
-    pub calls: Vec<(CallOrigin, Route)>,
-    pub hub: Option<Values>,
-}
-
-impl SlowLoads {
-    pub(crate) fn len(&self) -> usize {
-        self.calls.len() + usize::from(self.hub.is_some())
-    }
-}
-
-/// Returns a limit of the current process of `member`, if the plan has a value cache.
-fn limit(cluster: &Cluster, member: usize, limit: Limit, name: &str, all: &[u64]) -> Option<u64> {
-    cluster.plan.settings.value_cache.then(|| match limit {
+/// Returns a limit of the current process of `member`.
+fn limit(cluster: &Cluster, member: usize, limit: Limit, name: &str, all: &[u64]) -> u64 {
+    match limit {
         Limit::Fixed(value) => value,
         Limit::Random => {
             let rng = cluster.keyed_rng(name).of(member as u64).of(cluster.hosts[member].boots);
             all[rng.below(all.len() as u64) as usize]
         }
-    })
+    }
 }
 
 /// Returns the limits on recent history and on all values.
-pub(crate) fn cache(cluster: &Cluster, member: usize) -> Option<(Recent, u64)> {
+pub(crate) fn cache(cluster: &Cluster, member: usize) -> (Recent, u64) {
     let settings = &cluster.plan.settings;
     let bytes = limit(cluster, member, settings.value_cache_bytes, "cache", &[0, 0, 60, 300, 4000]);
-    History::recent(settings.recent_changes).zip(bytes)
+    (History::recent(settings.recent_changes), bytes)
 }
 
 /// Gives a new store its backend and its cache.
 pub(crate) fn attach(cluster: &Cluster, member: usize, store: &mut Store) -> Arc<History> {
-    if let Some((_, bytes)) = cache(cluster, member) {
-        store.limit_cache(bytes);
-    }
-    History::of(store, cluster.plan.settings.recent_changes)
-}
-
-/// Returns the values of a new operation.
-pub(crate) fn new(cluster: &Cluster) -> Values {
-    if cluster.plan.settings.value_cache { Values::deferred() } else { Values::default() }
+    let (recent, bytes) = cache(cluster, member);
+    store.limit_cache(bytes);
+    History::of(store, recent.changes)
 }
 
 /// Returns the bytes that a range loads before it responds.
-pub(crate) fn eager_bytes(cluster: &Cluster, member: usize) -> Option<u64> {
+pub(crate) fn eager_bytes(cluster: &Cluster, member: usize) -> u64 {
     let bytes = cluster.plan.settings.eager_response_bytes;
     limit(cluster, member, bytes, "eager bytes", &[0, 100, UNLIMITED, UNLIMITED])
 }
 
 /// Returns the values of a new call.
 pub(crate) fn of_call(cluster: &Cluster, member: usize) -> Values {
-    match eager_bytes(cluster, member) {
-        Some(bytes) => Values::deferred().streaming_after(bytes.min(UNLIMITED) as u32),
-        None => Values::default(),
-    }
+    Values::deferred().streaming_after(eager_bytes(cluster, member).min(UNLIMITED) as u32)
 }
 
 pub(crate) fn applier(cluster: &Cluster, member: usize) -> Applier {
-    let mut applier = Applier::new(new(cluster));
+    let mut applier = Applier::new(Values::deferred());
     let keys = cluster.plan.settings.apply_step_keys;
-    applier.budget = limit(cluster, member, keys, "apply step", &[1, 2, 5, 1000])
-        .map_or(usize::MAX, |keys| keys as usize);
+    applier.budget = limit(cluster, member, keys, "apply step", &[1, 2, 5, 1000]) as usize;
     applier.inline_bytes = inline_bytes(cluster, member);
     applier
 }
@@ -89,8 +63,7 @@ pub(crate) fn applier(cluster: &Cluster, member: usize) -> Applier {
 /// Returns the bytes of cached values that a response or the events of an entry hold.
 pub(crate) fn inline_bytes(cluster: &Cluster, member: usize) -> usize {
     let bytes = cluster.plan.settings.inline_value_bytes;
-    limit(cluster, member, bytes, "event bytes", &[1, 150, UNLIMITED])
-        .map_or(usize::MAX, |bytes| bytes as usize)
+    limit(cluster, member, bytes, "event bytes", &[1, 150, UNLIMITED]) as usize
 }
 
 /// Whether a step or load that starts now is slow. Slowness is a fault, and ends with the others.
@@ -122,49 +95,17 @@ pub(crate) fn within_faults(cluster: &Cluster, delay: Micros) -> Micros {
     delay.min(cluster.plan.settings.duration.saturating_sub(cluster.now)).max(1)
 }
 
-/// Finishes some of the slow loads.
+/// Finishes the slow load of the watch hub, at some tick. The load stalls with the hub's thread.
 pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    if cluster.hosts[member].as_running().is_none_or(|running| running.loads.len() == 0) {
+    let rng = cluster.keyed_rng("load ends").of(member as u64).of(cluster.now);
+    let is_delayed = cluster.timeline.phase == Phase::Safety && rng.below(4) > 0;
+    if is_delayed || cluster.hosts[member].is_stalled(Actor::Hub) {
         return;
     }
-    let mut rng = cluster.keyed_rng("load ends").of(member as u64).of(cluster.now);
-    let has_faults = cluster.timeline.phase == Phase::Safety;
-    let mut finishes = || {
-        rng = rng.named("next");
-        !has_faults || rng.below(4) == 0
-    };
-    // Where loads have threads, that of the hub stalls with it.
-    let hub_runs =
-        cluster.plan.settings.load_threads == 0 || !cluster.hosts[member].is_stalled(Actor::Hub);
     let Some(running) = cluster.hosts[member].running() else { return };
-    let calls: Vec<_> = running.loads.calls.extract_if(.., |_| finishes()).collect();
-    let hub = running.loads.hub.take_if(|_| hub_runs && finishes());
-    let mut result = Ok(());
-    for (origin, route) in calls {
-        result = result.and(load_for_call(cluster, hooks, member, origin, route));
+    let Some(values) = running.hub_load.take() else { return };
+    match watch_hub::load(cluster, member, values) {
+        Ok(()) => cluster.wake(member, Actor::Hub),
+        Err(error) => backend_reads::exit(cluster, hooks, member, error),
     }
-    if let Some(values) = hub {
-        result = result.and(watch_hub::load(cluster, member, values));
-        cluster.wake(member, Actor::Hub);
-    }
-    cluster.wake(member, Actor::Router);
-    if let Err(error) = result {
-        backend_reads::exit(cluster, hooks, member, error);
-    }
-}
-
-/// Loads and caches the values of a call, and returns the call to the router's queue.
-pub(crate) fn load_for_call(
-    cluster: &mut Cluster,
-    hooks: &mut Hooks,
-    member: usize,
-    origin: CallOrigin,
-    mut route: Route,
-) -> Result<(), ReadError> {
-    let result = backend_reads::load(cluster, member, Purpose(origin), route.values());
-    cache::admit(cluster, hooks, member, route.values());
-    if let Some(running) = cluster.hosts[member].running() {
-        running.calls.push_back(PendingCall::Admitted(origin, route));
-    }
-    result
 }

@@ -50,7 +50,6 @@ struct MeteredStore<'a> {
     store: &'a Store,
     /// The bytes of previous values that a read holds.
     inline_bytes: usize,
-    defers_loads: bool,
     /// The size of an oversized read, excluding its last revision, and the limit.
     excess: Cell<Option<(usize, usize)>>,
 }
@@ -61,7 +60,6 @@ impl StoreAccess for MeteredStore<'_> {
     }
 
     fn read(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
-        let values = if self.defers_loads { values } else { &mut Values::default() };
         let read = fetch.read(|| self.store, audience, self.inline_bytes, values);
         if let Fetched::Ready(WatchInput::History(past))
         | Fetched::Omitting(WatchInput::History(past), _) = &read
@@ -261,8 +259,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let (defers_loads, excess) = (cluster.plan.settings.value_cache, Cell::default());
-    let store = MeteredStore { store: &running.store, inline_bytes, defers_loads, excess };
+    let store = MeteredStore { store: &running.store, inline_bytes, excess: Cell::default() };
     let dispatch = match backend_reads::step(|| hub.watching.drain(&mut inputs, &store)) {
         Ok(dispatch) => dispatch,
         Err(error) => {
@@ -289,7 +286,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
         );
         return Violation::of(Invariant::NoMissedWakeup, what);
     }
-    let is_slow = defers_loads && values::is_slow(cluster, member);
+    let is_slow = values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
     let is_lagging = hub.has_unsynced();
@@ -299,7 +296,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     let opened = hub.update_backlog(dispatch.taken, &running.store);
     let mut has_more = dispatch.more || opened || !hub.inbox.is_empty();
     match hub.watching.take_load() {
-        Some(values) if is_slow => running.loads.hub = Some(values),
+        Some(values) if is_slow => running.hub_load = Some(values),
         Some(values) => {
             if let Err(error) = load(cluster, member, values) {
                 backend_reads::exit(cluster, hooks, member, error);

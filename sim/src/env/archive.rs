@@ -22,8 +22,6 @@ use crate::env::backend::DurableStore;
 /// The backend rows of one store, and the revision up to which they are complete.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// Whether its store reads it at all.
-    is_read: bool,
     rows: Mutex<DurableStore>,
     /// The installed snapshot, which is read until the backend has been replaced.
     snapshot: Mutex<Option<SnapshotFile<Bytes>>>,
@@ -76,31 +74,25 @@ impl fmt::Display for ReadError {
 }
 
 impl History {
-    /// Attaches an empty archive to `store`. The last `recent` changes stay in memory, or all if it
-    /// is 0.
+    /// Attaches an empty archive to `store`. The last `recent` changes stay in memory.
     pub(crate) fn of(store: &mut Store, recent: u64) -> Arc<Self> {
-        let history = Arc::new(Self { is_read: recent > 0, ..Self::default() });
-        if let Some(recent) = Self::recent(recent) {
-            store.archive_in(Arc::clone(&history) as Arc<dyn Archive>, recent);
-        }
+        let history = Arc::new(Self::default());
+        store.archive_in(Arc::clone(&history) as Arc<dyn Archive>, Self::recent(recent));
         history
     }
 
-    /// Converts a number of changes into a limit on in-memory history. Returns `None` (no limit)
-    /// for 0.
-    pub(crate) fn recent(changes: u64) -> Option<Recent> {
-        (changes > 0).then_some(Recent { changes, bytes: u64::MAX })
+    /// Converts a number of changes into a limit on in-memory history.
+    pub(crate) fn recent(changes: u64) -> Recent {
+        Recent { changes, bytes: u64::MAX }
     }
 
     /// Copies the rows of a backend that is complete up to `revision`.
     pub(crate) fn fill(&self, backend: &DurableStore, revision: i64) {
-        if self.is_read {
-            let mut rows = self.rows();
-            rows.clone_from(backend);
-            *self.snapshot() = None;
-            rows.sync();
-            self.written.store(revision, Ordering::Relaxed);
-        }
+        let mut rows = self.rows();
+        rows.clone_from(backend);
+        *self.snapshot() = None;
+        rows.sync();
+        self.written.store(revision, Ordering::Relaxed);
     }
 
     /// Serves the rows up to `revision` from a snapshot file, until [`Self::fill`].
@@ -144,9 +136,6 @@ impl History {
 
     /// Adds a batch that was written to the backend.
     pub(crate) fn write(&self, batch: &Batch) {
-        if !self.is_read {
-            return;
-        }
         let mut rows = self.rows();
         rows.write(batch.rows.clone());
         rows.sync();

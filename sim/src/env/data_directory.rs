@@ -38,7 +38,6 @@ pub(crate) struct DataDirectory {
 /// A data directory, with the memory limits for loading its keyspace.
 pub(crate) struct DirectoryReader<'a> {
     pub data: &'a DataDirectory,
-    pub recent: Option<Recent>,
     pub cache: Option<(Recent, u64)>,
 }
 
@@ -156,7 +155,7 @@ impl Directory for DirectoryReader<'_> {
     }
 
     fn load_backend(&mut self) -> Result<Store, BackendError> {
-        let mut loader = self.loader().keeping(self.recent);
+        let mut loader = self.loader();
         for (key, value) in self.data.store.rows() {
             loader.row(key, value).map_err(corrupt)?;
         }

@@ -169,8 +169,7 @@ fn can_replace_backends(cluster: &Cluster, member: usize) -> bool {
 
 /// Kills a member and deletes its backend, unless the cluster could not recover from that.
 pub(crate) fn lose_backend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let can_recover = !is_spared(cluster, member)
-        || (cluster.plan.settings.lose_any_backend && can_replace_backends(cluster, member));
+    let can_recover = !is_spared(cluster, member) || can_replace_backends(cluster, member);
     if !can_recover || !cluster.hosts[member].wal_initialized {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }

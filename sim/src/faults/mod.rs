@@ -39,9 +39,6 @@ pub(crate) struct Faults {
     /// The faults as the plan states them, with their choice of a follower.
     written: Vec<Fault>,
     pub effects: Effects,
-    /// Whether a crash or a drift outlasts the end of another on the same member. In a plan it
-    /// does not, because stored plans must replay as they were recorded.
-    pub overlap: bool,
 }
 
 /// An active fault.
@@ -67,7 +64,6 @@ impl Faults {
             active: Vec::new(),
             written,
             effects: Effects::default(),
-            overlap: false,
         }
     }
 
@@ -237,8 +233,7 @@ impl Faults {
     ) -> Option<&'a FaultKind> {
         let kind = |active: &Active| &cluster.plan.faults[active.index].what;
         let holds = |active: &&Active| {
-            self.overlap
-                && discriminant(kind(active)) == discriminant(ended)
+            discriminant(kind(active)) == discriminant(ended)
                 && active.targets.iter().any(|(target, _)| *target == member)
         };
         self.active.iter().filter(holds).max_by_key(|active| active.index).map(kind)

@@ -18,7 +18,7 @@ impl Checker for PinnedHistory {
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let responses = || running.readers.pinned().chain(running.streams.pinned());
         let (count, bytes) = (responses().count(), responses().sum::<usize>() as u64);
-        if !cluster.plan.settings.retained_records || running.store.readers() > count {
+        if running.store.readers() > count {
             return Ok(());
         }
         let [data, _] = disk_space::file_systems(cluster, member);

@@ -212,7 +212,7 @@ fn read_store(
     wal: &Recovered,
 ) -> Result<CheckedStore, Violation> {
     let (rows, snapshots) = (data.store.clone(), data.snapshots.clone());
-    let mut dir = DirectoryReader { data, recent: None, cache: None };
+    let mut dir = DirectoryReader { data, cache: None };
     let Keyspace { store, .. } = Keyspace::read(&mut dir, wal)
         .or_else(|error| Violation::of(Invariant::MemberMustStart, error.cause))?;
     cluster.raft_model.check_load(member, store.applied().index, State::from(&store))?;

@@ -37,7 +37,7 @@ impl Checker for ValueCache {
         _: &Result<(), Failure>,
     ) -> Check {
         let SlowRead { number, preloaded, largest_load: (loaded, piece), .. } = *read;
-        let eager = values::eager_bytes(cluster, member).unwrap_or(u64::MAX);
+        let eager = values::eager_bytes(cluster, member);
         let max = (piece / MIN_KV_BYTES).max(1);
         let what = if is_range_with_values(&read.request) && preloaded as u64 > eager {
             format!("{preloaded} bytes before it responded; expected at most {eager}")
@@ -61,7 +61,7 @@ fn is_range_with_values(request: &Request) -> bool {
 }
 
 fn check(cluster: &Cluster, member: usize, change: &CacheChange) -> Check {
-    let Some((_, capacity)) = values::cache(cluster, member) else { return Ok(()) };
+    let (_, capacity) = values::cache(cluster, member);
     let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
     let (store, written) = (&running.store, running.history.written());
     // The cache may ignore values that are short in relation to its capacity.

@@ -116,6 +116,12 @@ impl Plan {
             if let (FaultKind::OldCopy(target), ..3) = (&fault.what, settings.machines()) {
                 (fault.what, fault.lasts) = (FaultKind::Crash(*target), MILLI);
             }
+            // A stream holds back everything after a late packet.
+            if let FaultKind::Reorder(target, rate, by) = fault.what
+                && settings.has_peer_streams()
+            {
+                fault.what = FaultKind::Delay(target, rate, by);
+            }
             if let FaultKind::Cut(links, _) = &mut fault.what {
                 links.retain(exists);
             }
@@ -189,36 +195,24 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
             Span(commit)
         ),
         "client_timeout" => outlasts_commit(all.client_timeout),
-        "peer_connections" => needs(!all.fast_failover, "fast-failover off"),
-        "bulk_fragments" | "packet_bytes" | "jitter_period" => {
-            needs(all.peer_streams, "peer-streams on")
-        }
-        "upload_queue" => needs(all.peer_streams && all.bandwidth > 0, "peer-streams on and a bandwidth"),
+        "packet_bytes" | "jitter_period" => needs(all.has_peer_streams(), "network streams"),
+        "upload_queue" => needs(all.has_peer_streams() && all.bandwidth > 0, "network streams and a bandwidth"),
         "fair_share_check" => needs(all.slow_link_check, "slow-link-check on")
             .and(needs(plan.faults.is_empty(), "a plan without faults")),
-        "slow_link_check" => needs(all.peer_streams && all.pre_vote, "peer-streams on and pre-vote on")
+        "slow_link_check" => needs(all.has_peer_streams() && all.pre_vote, "network streams and pre-vote on")
             .and(needs(all.members >= 3, "three members"))
             .and(needs(2 * round_trip < all.election_timeout, "round trips below half of election-timeout"))
             .and(needs(spares_the_leader(plan), "no fault, or a crash of one member from 0s for six election timeouts, and then only isolate, crash or lose-backend of that member")),
-        "peer_streams" | "rejecting_firewalls" | "undialable_member" | "dead_peer_urls" => {
-            needs(all.peer_connections, "peer-connections on")
+        "rejecting_firewalls" | "undialable_member" | "dead_peer_urls" => {
+            needs(all.has_peer_connections(), "network streams or network connections")
         }
-        "value_cache_bytes"
-        | "apply_step_keys"
-        | "eager_response_bytes"
-        | "inline_value_bytes"
-        | "apply_step_delay"
-        | "slow_loads" => needs(all.value_cache, "value-cache on"),
-        "recent_changes" => needs(all.recent_changes > 0 || !all.value_cache, "value-cache off"),
         "range_probe_every" | "v2_requests" => {
             needs(all.background_requests, "background-requests on")
         }
         "feature_rollbacks" => needs(all.feature_levels, "feature-levels on"),
         "base_level_count" => needs(all.feature_levels, "feature-levels on")
             .and(needs(all.base_level_count <= all.machines() as u64, "that many machines")),
-        "read_error_every" => {
-            needs(all.value_cache && !all.require_success, "value-cache on and require-success off")
-        }
+        "read_error_every" => needs(!all.require_success, "require-success off"),
         "manual_alarms" => needs(all.invalid_requests, "invalid-requests on"),
         "token_probes" | "retry_auth_changes" => needs(all.auth, "auth on"),
         "unfenced_writes" | "repeated_lock_requests" | "election_observers" => {
@@ -243,7 +237,7 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "catchup_check" => needs(all.machines() >= 3, "three members")
             .and(needs(
                 all.compaction_batch.max(all.trailing_entries) <= 100,
-                "snapshot-count and snapshot-catchup-entries of at most 100",
+                "compaction-batch and trailing-entries of at most 100",
             ))
             .and(needs(
                 plan.latencies.is_empty() || round_trip <= 200 * MILLI,
@@ -257,7 +251,7 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "require_success" => {
             needs(plan.faults.is_empty() && !all.has_alarms(), "a plan without faults or alarms")
         }
-        "diagnosis_check" => needs(all.bulk_fragments && all.disk_reports, "bulk-fragments on and disk-reports on")
+        "diagnosis_check" => needs(all.has_peer_streams() && all.disk_reports, "network streams and disk-reports on")
             .and(needs(all.members >= 3 && all.spare_machines == 0, "three members and no spare machines"))
             .and(needs(
                 LastingFault::of(plan).is_some() || (plan.faults.is_empty() && plan.latencies.len() <= 1),
@@ -350,9 +344,12 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
     let rate = |rate: &u32| require!(*rate <= ALWAYS, "a rate is at most 100%, or {ALWAYS}");
     match kind {
         Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
-        | IdleConnections(_) | Timeout(_) => Ok(()),
-        Duplicate(..) | Drop(_) if settings.peer_streams => {
-            require!(false, "needs peer-streams off")
+        | LoseBackend(_) | IdleConnections(_) | Timeout(_) => Ok(()),
+        Duplicate(..) | Reorder(..) | Drop(_) if settings.has_peer_streams() => {
+            require!(
+                false,
+                "needs network connections; a stream delivers each message once, in order"
+            )
         }
         LowDiskSpace(_) => require!(settings.disk_reports, "needs disk-reports on"),
         Members(..) => require!(
@@ -361,8 +358,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
         ),
         SlowDisk(_, factor) => require!(*factor > 0, "the factor must be at least 1")
             .and(check_delay(settings.fsync_latency.saturating_mul(u64::from(*factor)))),
-        LoseBackend(_) if settings.lose_any_backend => Ok(()),
-        Wipe(target) | LoseBackend(target) | OldCopy(target) | Corrupt(target, _) => require!(
+        Wipe(target) | OldCopy(target) | Corrupt(target, _) => require!(
             machines >= 3 && *target != Target::All,
             "only a minority of the members can lose data; startup plans cover other losses"
         ),
@@ -377,9 +373,10 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
         Reorder(_, millionths, by) | Delay(_, millionths, by) => {
             has_peers().and(rate(millionths)).and(check_delay(*by))
         }
-        Undialable(_) | AddressChange(_) | OneWay(_) => {
-            has_peers().and(require!(settings.peer_connections, "needs peer-connections on"))
-        }
+        Undialable(_) | AddressChange(_) | OneWay(_) => has_peers().and(require!(
+            settings.has_peer_connections(),
+            "needs network streams or network connections"
+        )),
         Drift(_, millionths) => require!(
             (-1_000_000..=100_000_000).contains(millionths),
             "expected -1000000, which stops the clock, to 100000000"

@@ -80,7 +80,7 @@ pub(crate) fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
 
 /// Picks the revision to hash: the current one (0), a recent one, or the compact revision.
 fn hashed_revision(cluster: &Cluster, member: usize, rng: KeyedRng) -> i64 {
-    if cluster.plan.settings.compaction_hashes && rng.named("compacted").below(2) == 0 {
+    if rng.named("compacted").below(2) == 0 {
         return cluster.hosts[member].store().map_or(0, |store| store.compact_revision());
     }
     let newest = cluster.hosts[member].store().map_or(0, |store| store.revision());

@@ -1,15 +1,11 @@
-//! Stored regression plans pass, both as they are written and with the server's mechanisms on.
+//! Stored regression plans pass, and reach their counters.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::text::Format;
-use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::replay::{ReplayError, replay, stored};
-
-use crate::coverage::Coverage;
 
 fn all() -> Vec<(String, Plan)> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../traces/regressions");
@@ -30,26 +26,6 @@ fn every_stored_plan_holds_and_reaches_its_counters() {
         assert!(!plan.expect.at_least.is_empty(), "{name} expects nothing");
         assert_eq!(replay(&plan), Ok(()), "{name}");
     }
-}
-
-/// A plan keeps the settings with which it once failed, and the server has gained mechanisms since.
-/// They change the run, so it need not reach its counters.
-#[test]
-fn every_stored_plan_holds_with_the_servers_mechanisms() {
-    let (mut coverage, mut failures) = (Coverage::default(), Vec::new());
-    for (name, plan) in all() {
-        let plan = plan.with_server_mechanisms();
-        let outcome = simulate(plan.clone(), Engine::Raw, None, None);
-        coverage.add(&outcome);
-        if let Err(violation) = outcome.verdict {
-            let saved = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&name);
-            fs::write(&saved, plan.text(Format::V3)).expect("the directory is writable");
-            let command = format!("make sim PLAN={} ENGINE=raw", saved.display());
-            failures.push(format!("{name}: {violation}\n  replay: {command}"));
-        }
-    }
-    coverage.report("the regression plans with the server's mechanisms");
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]

@@ -135,11 +135,13 @@ fn the_settings_of_reads_work_in_any_combination() {
         let on = |name| KeyedRng::new(seed, name).below(2) == 0;
         let limit = |name| if on(name) { Limit::Random } else { Limit::Fixed(1 << 32) };
         let it = &mut plan.settings;
-        (it.members, it.value_cache) = (if on("members") { 3 } else { 1 }, seed % 4 > 0);
+        it.members = if on("members") { 3 } else { 1 };
         (it.value_cache_bytes, it.apply_step_keys) = (limit("cache"), limit("steps"));
         (it.eager_response_bytes, it.inline_value_bytes) = (limit("eager"), limit("events"));
-        (it.slow_loads, it.backups, it.compaction_hashes) = (on("slow"), on("backups"), on("hash"));
-        (it.load_threads, it.slow_read_every) = (on("threads").into(), on("readers").into());
+        it.slow_loads = on("slow");
+        it.backups = on("backups");
+        it.load_threads = if on("threads") { 1 } else { 64 };
+        it.slow_read_every = on("readers").into();
         it.read_error_every = 20 * u64::from(on("errors"));
         it.apply_step_delay = 5000 * u64::from(on("delay"));
         it.recent_changes = if on("recent") { 2 } else { 10_000 };

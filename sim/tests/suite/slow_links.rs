@@ -1,7 +1,6 @@
 //! Byte streams, and links on which one entry takes longer than an election timeout.
 
 use quorate_sim::base::counters::Counter;
-use quorate_sim::base::violation::Invariant;
 use quorate_sim::plan::{Plan, Settings};
 use quorate_sim::run::{Engine, simulate};
 
@@ -26,17 +25,6 @@ fn a_fifth_of_seeds_take_longer_than_an_election_timeout_for_a_chunk() {
     };
     let count = slow_plans().filter(is_slow).count();
     assert!((180..250).contains(&count), "{count} of 1000 seeds");
-}
-
-#[test]
-fn those_seeds_fail_with_the_protocol_of_earlier_releases() {
-    for mut plan in slow_plans().take(20) {
-        let seed = plan.settings.seed;
-        plan.settings.bulk_fragments = false;
-        let violated = simulate(plan, Engine::Raw, None, None).verdict.err().map(|it| it.invariant);
-        let is_expected = matches!(violated, Some(Invariant::LeaderStays | Invariant::Efficiency));
-        assert!(is_expected, "seed {seed}: {violated:?}");
-    }
 }
 
 #[test]

@@ -10,7 +10,7 @@
 //! in all of these. Each fault also decides independently. So removing a fault or a message from a
 //! plan does not affect the others. Without faults, a link preserves order, like TCP. With a
 //! `bandwidth`, each message also waits until earlier ones have been sent. In plans with
-//! `peer-streams`, `streams.rs` carries the messages over these links instead.
+//! `network streams`, `streams.rs` carries the messages over these links instead.
 //!
 //! Invariants:
 //! - The outcome for a message depends on the seed, its identity and the faults on its link. Only a
@@ -213,7 +213,7 @@ impl Network {
         Some((message.envelope?, message.over.map(End::other), message.sent))
     }
 
-    /// Drops the records of past messages and connections, in a run without `peer-streams`.
+    /// Drops the records of past messages and connections, in a run without `network streams`.
     #[cfg(not(target_family = "wasm"))]
     pub(crate) fn forget_past(&mut self) {
         self.copies.clear();

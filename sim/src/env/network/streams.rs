@@ -185,7 +185,7 @@ impl<T> Streams<T> {
             stream.transmissions += 1;
             let rng = network.connections.rng(end).of(stream.transmissions);
             let disturbance = network.disturb(rng, from, to);
-            let mut delay = disturbance.delay + disturbance.overtaken_for.unwrap_or(0);
+            let mut delay = disturbance.delay;
             counters.add(Counter::Delayed, u64::from(delay > 0));
             if disturbance.lost {
                 counters.count(Counter::Lost);

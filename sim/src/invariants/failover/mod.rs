@@ -195,7 +195,7 @@ impl Checker for Failover {
     }
 
     fn on_inputs(&mut self, cluster: &Cluster, member: usize, inputs: &[Input]) -> Check {
-        if cluster.plan.settings.peer_connections
+        if cluster.plan.settings.has_peer_connections()
             && let Some(view) = cluster.hosts[member].view()
         {
             // A member can win and lose its leadership within one turn.
@@ -257,7 +257,7 @@ impl Checker for Failover {
         turn: &Turn,
         ticked: bool,
     ) -> Check {
-        if !cluster.plan.settings.peer_connections {
+        if !cluster.plan.settings.has_peer_connections() {
             return Ok(());
         }
         let term = turn.after.term;

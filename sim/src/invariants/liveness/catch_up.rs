@@ -75,7 +75,7 @@ impl Liveness {
         let sender = cluster.leader().and_then(|member| cluster.hosts[member].as_running());
         let is_snapshot = |(work, _)| work == "outgoing snapshots";
         let needs_snapshot = leader.base.index > follower.last.index
-            || (cluster.plan.settings.bulk_fragments
+            || (cluster.plan.settings.has_peer_streams()
                 && sender.is_some_and(|it| it.consensus.in_flight().any(is_snapshot)));
         let stage = match stage {
             Stage::Partitioned if !needs_snapshot => Stage::Partitioned,

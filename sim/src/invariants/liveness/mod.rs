@@ -216,7 +216,7 @@ fn resume_time(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
     let has_stopped = cluster.hosts.iter().any(|host| host.retired && host.boots > 0);
     let time = 60 * SECOND + settings.timeout_scale().number(10 * SECOND);
-    if settings.bulk_fragments && has_stopped { time } else { 0 }
+    if settings.has_peer_streams() && has_stopped { time } else { 0 }
 }
 
 /// Whether all leases that should have expired are gone.

@@ -50,8 +50,7 @@ struct Stores {
 
 impl Checker for SteppedApply {
     fn on_first_apply(&mut self, cluster: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
-        let settings = &cluster.plan.settings;
-        if !settings.value_cache || settings.apply_step_keys != Limit::Random {
+        if cluster.plan.settings.apply_step_keys != Limit::Random {
             return Ok(());
         }
         self.batch.push(applied.entry.clone());

@@ -27,7 +27,8 @@ impl PlanBuilder {
         let main_random = std::mem::replace(&mut self.random, own);
         let share = self.density.if_busy(ONE_IN / 2, ONE_IN);
         if self.settings.members > 1 && self.random.below(share) == 0 {
-            (self.settings.peer_connections, self.has_connection_faults) = (true, true);
+            self.settings.network = crate::plan::NetworkModel::Connections;
+            self.has_connection_faults = true;
             if self.chance(30) {
                 self.settings.undialable_member = u64::from(self.member());
             }

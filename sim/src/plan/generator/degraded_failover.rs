@@ -23,7 +23,7 @@ impl Plan {
         if !is_suitable || !rng.happens(SHARE_PPM) {
             return self;
         }
-        (settings.peer_connections, settings.fast_failover) = (true, true);
+        (settings.network, settings.fast_failover) = (crate::plan::NetworkModel::Connections, true);
         settings.dead_peer_urls = rng.named("urls").below(3);
         let (members, quarter) = (settings.members, settings.duration / 4 / MILLI * MILLI);
         if has_spare {

@@ -22,7 +22,6 @@ impl Plan {
             .with_timely_copies()
             .with_tight_wal_disks()
             .with_streams()
-            .with_retained_records()
             .with_interrupted_install(density)
             .with_thin_links(density)
             .with_slow_leaders(density)

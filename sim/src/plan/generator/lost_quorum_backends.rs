@@ -17,7 +17,6 @@ impl Plan {
         if !is_suitable || !rng.happens(SHARE_PPM) {
             return self;
         }
-        settings.lose_any_backend = true;
         for rng in [rng.of(0), rng.of(1)] {
             let at = rng.below(self.settings.duration / MILLI) * MILLI;
             let lasts = (10 + rng.named("lasts").below(500)) * MILLI;

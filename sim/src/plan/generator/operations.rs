@@ -97,7 +97,6 @@ impl Plan {
         settings.nearly_full_disks = true;
         if rng.named("features").happens(LATEST_FEATURES) {
             (settings.feature_levels, settings.repeated_txn_keys) = (true, true);
-            settings.compaction_hashes = true;
         }
         if rng.named("value caches").below(3) == 0 {
             settings.use_tiny_caches();

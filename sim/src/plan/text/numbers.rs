@@ -196,7 +196,11 @@ impl Numbers {
         let level = self.oddities % VALUE_CACHES;
         let check = AvailabilityCheck::ALL[..6].get(self.disturbance as usize);
         let mut settings = Settings {
-            peer_connections: self.connections >= 1,
+            network: if self.connections >= 1 {
+                crate::plan::NetworkModel::Connections
+            } else {
+                crate::plan::NetworkModel::Messages
+            },
             fast_failover: self.connections >= 2,
             rejecting_firewalls: self.connections >= 2,
             background_requests: self.only_clients == 0,
@@ -211,16 +215,12 @@ impl Numbers {
             nearly_full_disks: level >= 2,
             mixed_read_txns: level >= 2,
             repeated_txn_keys: level >= 3,
-            compaction_hashes: level >= 3,
             feature_levels: level >= 3,
-            value_cache: false,
             compaction_batch_limit: self.sweep.max(1),
             lease_checkpoint_interval: whole_ticks(self.checkpoint.max(TICK)),
             watch_progress_interval: whole_ticks(self.progress.max(TICK)),
             auto_compaction_retention: whole_ticks(self.history_kept),
             corrupt_check_interval: whole_ticks(self.comparison),
-            lose_any_backend: false,
-            load_threads: 0,
             disk_reports: false,
             ..self.decode_renamed()
         };
@@ -234,12 +234,14 @@ impl Numbers {
     pub(crate) fn encode(settings: &Settings) -> Result<Self, String> {
         let level = [settings.invalid_requests, settings.mixed_read_txns, settings.feature_levels];
         let numbers = Self {
-            connections: u64::from(settings.peer_connections) + u64::from(settings.fast_failover),
+            connections: u64::from(settings.has_peer_connections())
+                + u64::from(settings.fast_failover),
             only_clients: u64::from(!settings.background_requests),
             disturbance: settings.availability_check as u64,
             quota: if settings.has_alarms() { settings.quota_bytes } else { 0 },
             oddities: level.map(u64::from).iter().sum::<u64>()
-                + u64::from(settings.value_cache) * VALUE_CACHES,
+                + u64::from(settings.value_cache_bytes == crate::plan::Limit::Random)
+                    * VALUE_CACHES,
             ..Self::encode_renamed(settings)
         };
         match numbers.decode().differences(settings).first() {

@@ -16,7 +16,7 @@ pub use op::{
     Relation, Request, RevisionRef, Stream, Txn, TxnOp, Watch,
 };
 pub(crate) use settings::Setting;
-pub use settings::{AvailabilityCheck, Limit, Settings};
+pub use settings::{AvailabilityCheck, Limit, NetworkModel, Settings};
 pub use users::{Access, Name, UserChange};
 
 use crate::base::time::{MILLI, Micros};
@@ -126,7 +126,7 @@ words! {
         ReceivesLastChunk = "receives-last-chunk",
         /// An entry was suspended between two steps.
         Suspends = "suspends",
-        /// A client's load of evicted values was queued. Needs `load-threads` or `slow-read-every`.
+        /// A client's load of evicted values was queued.
         Loads = "loads",
     }
 }

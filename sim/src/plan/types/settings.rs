@@ -1,8 +1,7 @@
 //! The settings of a plan.
 //!
-//! One entry below declares a field, its keyword in format 3, its default and its valid values.
-//! Defaults are part of that format: they are those of server 0.4.0, and never change. So the
-//! default of a new setting must leave existing plans as they are.
+//! One entry below declares a field, its keyword, its default and its valid values. The defaults
+//! are the server's.
 
 use quorate_core::link::TimeoutScale;
 use quorate_core::types::Ticks;
@@ -19,6 +18,7 @@ use crate::base::time::{MILLI, Micros, SECOND, TICK};
 pub(crate) struct Setting {
     pub field: &'static str,
     /// Its heading in the reference page.
+    #[cfg(test)]
     pub group: &'static str,
     /// Its description and valid values there.
     #[cfg(test)]
@@ -50,11 +50,12 @@ macro_rules! settings {
         }
 
         impl Settings {
-            /// The settings of a plan in format 3 that names none.
+            /// The settings of a plan that names none.
             pub const DEFAULT: Self = Self { $($($field: $default,)+)+ };
 
             pub(crate) const ALL: &[Setting] = &[$($(Setting {
                 field: stringify!($field),
+                #[cfg(test)]
                 group: $heading,
                 #[cfg(test)]
                 reference: (concat!($($doc),+), || $domain.describe()),
@@ -107,14 +108,11 @@ settings! {
         pre_vote: bool = true, Switch;
         /// A leader steps down when a quorum stops responding.
         check_quorum: bool = true, Switch;
-        /// Followers campaign early when the leader's port refuses connections. Needs
-        /// `peer-connections`.
+        /// Followers campaign early when the leader's port refuses connections. With
+        /// `network messages`, no port does.
         fast_failover: bool = true, Switch;
         /// Members report their disk space and fsync latency, and isolate a full or slow disk.
         disk_reports: bool = true, Switch;
-        /// Members send entries, proposals and snapshots in acknowledged fragments, after other
-        /// messages. Needs `peer-streams`.
-        bulk_fragments: bool = false, Switch;
         /// Applied entries between Raft log truncations.
         compaction_batch: u64 = 10_000, COUNT;
         /// Applied entries retained for lagging followers.
@@ -158,10 +156,6 @@ settings! {
         compaction_batch_limit: u64 = 1000, POSITIVE;
         /// Pause between those steps.
         compaction_sleep_interval: Micros = 10 * MILLI, POSITIVE_TIME.up_to(1);
-        /// Members remember the hashes of compactions.
-        compaction_hashes: bool = true, Switch;
-        /// A compaction retains the records that slow readers need, instead of waiting for them.
-        retained_records: bool = false, Switch;
         /// Age at which the leader compacts history; `0s` for never.
         auto_compaction_retention: Micros = 0, TICKS_OR_NEVER;
         /// Time between comparisons of the members' hashes; `0s` for never.
@@ -170,11 +164,8 @@ settings! {
         quota_bytes: u64 = 2 << 30, POSITIVE;
         /// Keys that a range reads in one step.
         range_step_keys: u64 = 1000, POSITIVE;
-        /// Latest changes whose previous values stay in memory; 0 for all, which needs `value-cache
-        /// off`.
-        recent_changes: u64 = 10_000, COUNT;
-        /// Members evict values, load them from the backend, and apply entries in steps.
-        value_cache: bool = true, Switch;
+        /// Latest changes whose previous values stay in memory.
+        recent_changes: u64 = 10_000, POSITIVE;
         /// Bytes of values that stay in memory.
         value_cache_bytes: Limit = Limit::Fixed(128 << 20), Drawn(COUNT);
         /// Keys that an entry changes before it is suspended.
@@ -184,9 +175,8 @@ settings! {
         /// Bytes of cached values that the response and the events of an entry hold. Their clients
         /// load the others.
         inline_value_bytes: Limit = Limit::Fixed(32 << 10), Drawn(POSITIVE);
-        /// Maximum threads that serve the queue of clients' loads; 0 for no limit, and a queue only
-        /// for slow readers.
-        load_threads: u64 = 64, COUNT;
+        /// Maximum threads that serve the queue of clients' loads.
+        load_threads: u64 = 64, POSITIVE;
         /// How long a stalled client delays the removal of compacted values. After a sixth of that,
         /// it loses its response if others wait for memory.
         response_pin_timeout: Micros = 60 * SECOND, POSITIVE_TIME;
@@ -216,6 +206,10 @@ settings! {
         v2_history_bytes: u64 = 16 << 20, POSITIVE;
     }
     "Environment" {
+        /// What carries messages between members. `streams` are ordered byte streams, like TCP.
+        /// `connections` can drop, duplicate and reorder single messages. With `messages`, members
+        /// also need no connection.
+        network: NetworkModel = NetworkModel::Streams, OneOf(NetworkModel::ALL, NetworkModel::word);
         /// Minimum one-way latency between members.
         latency: Micros = MILLI, TIME;
         /// Maximum additional latency.
@@ -223,22 +217,18 @@ settings! {
         /// Bytes per second on each link; 0 for no limit.
         bandwidth: u64 = 0, COUNT;
         /// Another TCP upload starts on each link in the first third of the run, and fills a router
-        /// queue of this length; `0s` for none. Needs `bandwidth` and `peer-streams`.
+        /// queue of this length; `0s` for none. Needs `bandwidth` and `network streams`.
         upload_queue: Micros = 0, TIME.up_to(5);
         /// How long the jitter of a link keeps one value; `0s` for a new one in each frame. Needs
-        /// `peer-streams`.
+        /// `network streams`.
         jitter_period: Micros = 0, TIME;
-        /// Members dial each other. Otherwise all links are always connected.
-        peer_connections: bool = true, Switch;
-        /// Each connection is an ordered byte stream with slow start. It stalls instead of dropping
-        /// or reordering a message, and duplicates none. Needs `peer-connections`.
-        peer_streams: bool = false, Switch;
-        /// Size of a stream's packets, and of the smallest fragment. Needs `peer-streams`.
+        /// Size of a stream's packets, and of the smallest fragment. Needs `network streams`.
         packet_bytes: u64 = 1024, Number(64..=1 << 14);
-        /// Member that can dial its peers, but cannot be dialed; 0 for none. Needs
-        /// `peer-connections`.
+        /// Member that can dial its peers, but cannot be dialed; 0 for none. Not with
+        /// `network messages`.
         undialable_member: u64 = 0, Number(0..=7);
-        /// Unreachable peer URLs of each member, before the working one. Needs `peer-connections`.
+        /// Unreachable peer URLs of each member, before the working one. Not with
+        /// `network messages`.
         dead_peer_urls: u64 = 0, Number(0..=8);
         /// Time before a thread handles its input.
         scheduling_delay: Micros = 10, TIME;
@@ -254,13 +244,12 @@ settings! {
         watch_hub_delay: Micros = 0, TIME.up_to(1);
         /// Time between two steps of a request.
         range_step_delay: Micros = 0, TIME.up_to(1);
-        /// Some backend reads and apply steps are slow. Needs `value-cache`.
+        /// Some backend reads and apply steps are slow.
         slow_loads: bool = false, Switch;
-        /// Maximum time between two steps of an entry or of a snapshot chunk. Needs `value-cache`.
+        /// Maximum time between two steps of an entry or of a snapshot chunk.
         apply_step_delay: Micros = 0, TIME.up_to(1);
         /// One in N loads fails or reads a corrupted record, except in the last second; 0 for none.
         /// A member that exits is restarted. The playground injects only failures.
-        /// Needs `value-cache`.
         read_error_every: u64 = 0, COUNT;
         /// Some processes accept only a few pending requests.
         small_request_queues: bool = false, Switch;
@@ -269,15 +258,13 @@ settings! {
         /// Bytes that `low-disk-space` leaves free, always on the WAL's disk; 0 for half of the
         /// reserve, on either disk.
         low_wal_space_bytes: u64 = 0, Number(0..=32 << 20);
-        /// `cut drops` also resets connections and refuses new ones. Needs `peer-connections`.
+        /// `cut drops` also resets connections and refuses new ones. Not with
+        /// `network messages`.
         rejecting_firewalls: bool = false, Switch;
         /// One in N snapshot chunks is corrupted by its sender; 0 for none.
         corrupt_chunk_every: u64 = 0, COUNT;
         /// The leader's responses to a process also reach that member's next process.
         late_responses: bool = false, Switch;
-        /// Any member can lose its backend if its WAL or a peer can replace it. Otherwise only a
-        /// minority can.
-        lose_any_backend: bool = true, Switch;
     }
     "Clients" {
         /// Clients, numbered from 0. Client C first connects to member C + 1, wrapping around.
@@ -385,6 +372,19 @@ pub enum Limit {
 }
 
 words! {
+    /// What carries messages between members.
+    pub NetworkModel {
+        /// Each connection is an ordered byte stream with slow start, which stalls instead of
+        /// dropping a message. Members send bulk data in fragments, as the server does.
+        Streams = "streams",
+        /// Members dial each other, but single messages can be dropped, duplicated and reordered.
+        Connections = "connections",
+        /// Like `Connections`, but all links are always connected.
+        Messages = "messages",
+    }
+}
+
+words! {
     /// The last event of the availability check (`invariants/liveness/disturbance.rs`).
     pub AvailabilityCheck {
         /// The check does not run.
@@ -415,6 +415,18 @@ impl Settings {
         self.members.saturating_add(self.spare_machines) as usize
     }
 
+    /// Whether members dial each other.
+    #[must_use]
+    pub fn has_peer_connections(&self) -> bool {
+        self.network != NetworkModel::Messages
+    }
+
+    /// Whether each connection is an ordered byte stream.
+    #[must_use]
+    pub fn has_peer_streams(&self) -> bool {
+        self.network == NetworkModel::Streams
+    }
+
     /// Whether an alarm can be raised. No run stores enough to reach the default quota.
     pub(crate) const fn has_alarms(&self) -> bool {
         self.manual_alarms || self.quota_bytes != Self::DEFAULT.quota_bytes
@@ -439,12 +451,9 @@ impl Settings {
 
     /// Gives each process tiny limits of its own, and slow backend reads.
     pub(crate) fn use_tiny_caches(&mut self) {
-        (self.value_cache, self.slow_loads) = (true, !self.require_success);
+        self.slow_loads = !self.require_success;
         (self.value_cache_bytes, self.apply_step_keys) = (Limit::Random, Limit::Random);
         (self.eager_response_bytes, self.inline_value_bytes) = (Limit::Random, Limit::Random);
-        if self.recent_changes == 0 {
-            self.recent_changes = 100;
-        }
     }
 
     /// The settings whose values differ from those of `other`.

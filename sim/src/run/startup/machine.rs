@@ -170,7 +170,7 @@ impl Machine {
             members.iter().filter(|it| is_advertised(it)).map(|it| NodeId(it.id)).collect()
         };
         while let Process::Starting(planner) = &mut self.process {
-            let mut dir = DirectoryReader { data: &self.data, recent: None, cache: None };
+            let mut dir = DirectoryReader { data: &self.data, cache: None };
             match planner.step(&mut dir, advertised) {
                 Ok(Step::Execute(operations)) => self.execute(operations, log),
                 Ok(Step::Bootstrap) => {

@@ -67,27 +67,16 @@ impl Session {
     /// The time by which a checked session must finish.
     pub const MAX_TIME: Micros = MAX_TIME;
 
-    /// Creates a cluster whose members are about to start, with the mechanisms of 0.4.0.
+    /// Creates a cluster whose members are about to start.
     #[must_use]
     pub fn new(seed: u64, reader: Option<Reader>) -> Self {
-        Self::of_plan(Plan::default(), seed, reader)
-    }
-
-    /// Like [`Self::new`], but with every mechanism of the server.
-    #[must_use]
-    pub fn with_server_mechanisms(seed: u64, reader: Option<Reader>) -> Self {
-        let mut plan = Plan::default().with_server_mechanisms();
+        let mut plan = Plan::default();
         plan.settings.packet_bytes = PACKET_BYTES;
-        Self::of_plan(plan, seed, reader)
-    }
-
-    fn of_plan(mut plan: Plan, seed: u64, reader: Option<Reader>) -> Self {
         // The world heals itself after this duration. `finish` sets the real one.
         (plan.settings.seed, plan.settings.duration) = (seed, Micros::MAX / 2);
         plan.settings.jitter = plan.settings.latency;
         plan.settings.wal_segment_bytes = WAL_SEGMENT_BYTES;
         let mut world = World::new(plan, None, reader);
-        world.faults.overlap = true;
         world.workloads.application = Some(Application::default());
         let (open, watches, records, forget_at) = Default::default();
         let steps = Steps::new(world);
