@@ -7,29 +7,29 @@ use crate::{
 };
 
 impl<E, M> Message<E, M> {
-    /// Returns the name of the message's type.
+    /// Returns the name of the message's variant, such as `AppendEntries`.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::RequestVote { .. } => "request-vote",
-            Self::RequestVoteResponse { .. } => "vote",
-            Self::AppendEntries(_) => "append",
-            Self::AppendAccepted { .. } => "append-accepted",
-            Self::AppendRejected { .. } => "append-rejected",
-            Self::Heartbeat { .. } => "heartbeat",
-            Self::HeartbeatResponse { .. } => "heartbeat-echo",
-            Self::PreVote { .. } => "request-pre-vote",
-            Self::PreVoteResponse { .. } => "pre-vote",
-            Self::TimeoutNow => "timeout-now",
-            Self::ReadIndex { .. } => "ask-read-index",
-            Self::ReadIndexResponse { .. } => "read-index",
-            Self::InstallSnapshot { .. } => "snapshot",
-            Self::SnapshotAck { .. } => "snapshot-kept",
-            Self::SnapshotRejected { .. } => "snapshot-refused",
-            Self::RecoveryRequest { .. } => "ask-state",
-            Self::RecoveryChunk { .. } => "state",
-            Self::RecoveryAck { .. } => "state-kept",
-            Self::Custom(_) => "custom",
+            Self::RequestVote { .. } => "RequestVote",
+            Self::RequestVoteResponse { .. } => "RequestVoteResponse",
+            Self::AppendEntries(_) => "AppendEntries",
+            Self::AppendAccepted { .. } => "AppendAccepted",
+            Self::AppendRejected { .. } => "AppendRejected",
+            Self::Heartbeat { .. } => "Heartbeat",
+            Self::HeartbeatResponse { .. } => "HeartbeatResponse",
+            Self::PreVote { .. } => "PreVote",
+            Self::PreVoteResponse { .. } => "PreVoteResponse",
+            Self::TimeoutNow => "TimeoutNow",
+            Self::ReadIndex { .. } => "ReadIndex",
+            Self::ReadIndexResponse { .. } => "ReadIndexResponse",
+            Self::InstallSnapshot { .. } => "InstallSnapshot",
+            Self::SnapshotAck { .. } => "SnapshotAck",
+            Self::SnapshotRejected { .. } => "SnapshotRejected",
+            Self::RecoveryRequest { .. } => "RecoveryRequest",
+            Self::RecoveryChunk { .. } => "RecoveryChunk",
+            Self::RecoveryAck { .. } => "RecoveryAck",
+            Self::Custom(_) => "Custom",
         }
     }
 }
@@ -66,13 +66,14 @@ impl<E: LogEntry, M: fmt::Display> fmt::Display for Message<E, M> {
             Self::TimeoutNow => f.write_str(kind),
             Self::ReadIndex { id } => write!(f, "{kind} {id}"),
             Self::ReadIndexResponse { id, index } => write!(f, "{kind} {id} index={index}"),
-            Self::InstallSnapshot { id, chunk } => write!(f, "{chunk} outgoing={id}"),
+            Self::InstallSnapshot { id, chunk } | Self::RecoveryChunk { id, chunk } => {
+                write!(f, "{kind} {chunk} outgoing={id}")
+            }
             Self::SnapshotAck { id, offset } | Self::RecoveryAck { id, offset } => {
                 write!(f, "{kind} outgoing={id} bytes={offset}")
             }
             Self::SnapshotRejected { id } => write!(f, "{kind} outgoing={id}"),
             Self::RecoveryRequest { min_index } => write!(f, "{kind} {min_index}"),
-            Self::RecoveryChunk { id, chunk } => write!(f, "{kind} {chunk} outgoing={id}"),
             Self::Custom(message) => message.fmt(f),
         }
     }
@@ -82,7 +83,7 @@ impl<E: LogEntry> fmt::Display for AppendEntries<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "prev={} commit={}", self.prev_log, self.leader_commit)?;
         if self.commit_only {
-            f.write_str(" quiet")?;
+            f.write_str(" commit-only")?;
         }
         if !self.entries.is_empty() {
             write!(f, " entries {}", Span(&self.entries))?;

@@ -72,10 +72,10 @@ pub const fn kind(message: &Message) -> &'static str {
 impl Custom {
     const fn kind(&self) -> &'static str {
         match self {
-            Self::Forward { .. } => "forward",
-            Self::Returned { .. } => "returned",
-            Self::LeaseRequests { .. } => "ask-leases",
-            Self::LeaseResponses { .. } => "tell-leases",
+            Self::Forward { .. } => "Forward",
+            Self::Returned { .. } => "Returned",
+            Self::LeaseRequests { .. } => "LeaseRequests",
+            Self::LeaseResponses { .. } => "LeaseResponses",
         }
     }
 }

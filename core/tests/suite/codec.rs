@@ -161,13 +161,13 @@ impl Sender {
             Entry { index: before.index, term, command: self.bytes(20) }
         });
         let entries: Vec<Entry> = entries.collect();
-        // A quiet append only updates the commit index, and needs no response.
-        let quiet = entries.is_empty() && self.0.below(2) == 0;
+        // Such an AppendEntries only updates the commit index, and needs no response.
+        let commit_only = entries.is_empty() && self.0.below(2) == 0;
         Message::AppendEntries(AppendEntries {
             prev_log: prev,
             entries,
             leader_commit: self.index(),
-            commit_only: quiet,
+            commit_only,
         })
     }
 }

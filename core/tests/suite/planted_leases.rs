@@ -152,7 +152,7 @@ fn each_planted_consensus_bug_is_detected() {
         (
             "renew-before-checkpoint-is-void",
             "a_renewal_waits_until_a_checkpoint_is_void",
-            "deliver n1 heartbeat-echo",
+            "deliver n1 HeartbeatResponse",
             "view n1",
             "n1: persist w5",
             "n1: answer n1.1.2 ttl 600",
@@ -168,7 +168,7 @@ fn each_planted_consensus_bug_is_detected() {
         (
             "renew-after-end",
             "a_renewal_that_comes_too_late_waits_for_the_end",
-            "deliver n1 heartbeat-echo",
+            "deliver n1 HeartbeatResponse",
             "view n1",
             "n1: request n1.1.2 keep-alive",
             "n1: answer n1.1.2 ttl 2",

@@ -35,7 +35,7 @@ fn a_script_error_reports_its_line() {
         ("view n1 now", "what is \"now\" for?"),
         ("tick n7", "there is no n7"),
         ("put n1 key", "a word is missing"),
-        ("deliver n2 vote", "no such message is on the wire"),
+        ("deliver n2 RequestVote", "no such message is on the wire"),
         ("cluster n1 patience=9", "\"patience=9\" is neither node nor option"),
     ] {
         let text = format!("# A header.\n\ncluster n1 n2 # A remark.\n{command}\n----\n");

@@ -1,7 +1,7 @@
 //! Converts a golden transcript to the trace format that the page draws in lanes.
 //!
 //! ```text
-//!   n1: send n1 -> n2 @1 request-vote        0.005000 n1 send 1 -> 2 @1 request-vote
+//!   n1: send n1 -> n2 @1 RequestVote        0.005000 n1 send 1 -> 2 @1 RequestVote
 //! ```
 //! Transcripts have no timestamps, so lines are placed one millisecond apart. Comments belong to no
 //! lane.
@@ -41,7 +41,7 @@ pub(crate) fn story(text: &str) -> Value {
     update
 }
 
-/// Drops the member prefix: `send n1 -> n2 @1 vote` becomes `send 1 -> 2 @1 vote`.
+/// Drops the member prefix: `send n1 -> n2 @1 RequestVoteResponse` becomes `send 1 -> 2 @1 RequestVoteResponse`.
 fn to_trace_syntax(event: &str) -> String {
     match event.split_once(" @") {
         Some((route, rest)) if event.starts_with("send n") || event.starts_with("receive n") => {

@@ -38,36 +38,39 @@ const READS: File = file_at!("core/src/member/reads.rs");
 const HANDLERS: &[(&str, &[(File, &str)])] = &[
     ("higher-term", &[(NODE, "observe_term"), (NODE, "advance_term")]),
     ("stale-term", &[(STEP, "reject_stale")]),
-    ("request-pre-vote", &[(PRE_VOTE, "handle_pre_vote")]),
-    ("pre-vote", &[(PRE_VOTE, "handle_pre_vote_response"), (PRE_VOTE, "count_pre_vote")]),
-    ("request-vote", &[(ELECTION, "handle_request_vote"), (ELECTION, "grant_vote")]),
-    ("vote", &[(ELECTION, "handle_request_vote_response"), (ELECTION, "count_vote")]),
+    ("PreVote", &[(PRE_VOTE, "handle_pre_vote")]),
+    ("PreVoteResponse", &[(PRE_VOTE, "handle_pre_vote_response"), (PRE_VOTE, "count_pre_vote")]),
+    ("RequestVote", &[(ELECTION, "handle_request_vote"), (ELECTION, "grant_vote")]),
     (
-        "append",
+        "RequestVoteResponse",
+        &[(ELECTION, "handle_request_vote_response"), (ELECTION, "count_vote")],
+    ),
+    (
+        "AppendEntries",
         &[
             (REPLICATION, "handle_append_entries"),
             (REPLICATION, "check_consistency"),
             (LOG, "truncate_conflicts"),
         ],
     ),
-    ("append-accepted", &[(REPLICATION, "handle_append_accepted"), (COMMIT, "maybe_commit")]),
-    ("append-rejected", &[(REPLICATION, "handle_append_rejected")]),
-    ("heartbeat", &[(REPLICATION, "handle_heartbeat"), (ELECTION, "recognize_leader")]),
-    ("heartbeat-echo", &[(REPLICATION, "handle_heartbeat_response")]),
-    ("ask-read-index", &[(READ_INDEX, "handle_read_index"), (READ_INDEX, "advance_read_round")]),
-    ("snapshot", &[(RECEIVER, "handle_install_snapshot")]),
-    ("snapshot-kept", &[(SENDER, "handle_snapshot_ack")]),
-    ("snapshot-refused", &[(SENDER, "handle_snapshot_rejected")]),
-    ("ask-state", &[(SENDER, "handle_recovery_request")]),
-    ("state", &[(RECEIVER, "handle_recovery_chunk")]),
-    ("state-kept", &[(SENDER, "handle_recovery_ack")]),
-    ("timeout-now", &[(TRANSFER, "handle_timeout_now")]),
+    ("AppendAccepted", &[(REPLICATION, "handle_append_accepted"), (COMMIT, "maybe_commit")]),
+    ("AppendRejected", &[(REPLICATION, "handle_append_rejected")]),
+    ("Heartbeat", &[(REPLICATION, "handle_heartbeat"), (ELECTION, "recognize_leader")]),
+    ("HeartbeatResponse", &[(REPLICATION, "handle_heartbeat_response")]),
+    ("ReadIndex", &[(READ_INDEX, "handle_read_index"), (READ_INDEX, "advance_read_round")]),
+    ("InstallSnapshot", &[(RECEIVER, "handle_install_snapshot")]),
+    ("SnapshotAck", &[(SENDER, "handle_snapshot_ack")]),
+    ("SnapshotRejected", &[(SENDER, "handle_snapshot_rejected")]),
+    ("RecoveryRequest", &[(SENDER, "handle_recovery_request")]),
+    ("RecoveryChunk", &[(RECEIVER, "handle_recovery_chunk")]),
+    ("RecoveryAck", &[(SENDER, "handle_recovery_ack")]),
+    ("TimeoutNow", &[(TRANSFER, "handle_timeout_now")]),
     // The member handles these without passing them to Raft.
-    ("read-index", &[(READS, "confirmed")]),
-    ("forward", &[(FORWARDS, "on_forward")]),
-    ("returned", &[(FORWARDS, "on_returned")]),
-    ("ask-leases", &[(LEASE, "on_lease_requests")]),
-    ("tell-leases", &[(LEASE, "on_lease_responses")]),
+    ("ReadIndexResponse", &[(READS, "confirmed")]),
+    ("Forward", &[(FORWARDS, "on_forward")]),
+    ("Returned", &[(FORWARDS, "on_returned")]),
+    ("LeaseRequests", &[(LEASE, "on_lease_requests")]),
+    ("LeaseResponses", &[(LEASE, "on_lease_responses")]),
 ];
 
 /// A function with its doc comment.
@@ -135,7 +138,7 @@ mod tests {
             line.trim_start().strip_prefix("Self::")?.strip_suffix("\",")?.split_once(" => \"")
         });
         let mut rules: Vec<_> =
-            arms.map(|(_, kind)| kind).filter(|kind| *kind != "custom").collect();
+            arms.map(|(_, kind)| kind).filter(|kind| *kind != "Custom").collect();
         rules.extend(["higher-term", "stale-term"]);
         rules.sort_unstable();
         assert_eq!(excerpts().unwrap().into_keys().collect::<Vec<_>>(), rules);

@@ -60,7 +60,7 @@ impl Milestones {
 
     /// Records a line of the trace.
     pub(crate) fn read(&mut self, line: &str) {
-        let is_denial = line.contains(" receive ") && line.ends_with(" vote no");
+        let is_denial = line.contains(" receive ") && line.ends_with(" RequestVoteResponse no");
         self.has_denied_vote |= is_denial;
         self.has_denied_vote_after_restart |= is_denial && self.has_restarted;
         match Vec::from_iter(line.split_whitespace().skip(2))[..] {

@@ -86,7 +86,7 @@ async function checkStaleTerm() {
   await openLesson("reads");
   await follow([[4, "n1", "Isolate"], [12, "link-1-3", "Drop n3 → n1"],
     [12.1, "link-1-2", "Drop n2 → n1"], [12.2, "n1", "Isolate"], [16]]);
-  select(events.findLast(event => event.text.startsWith("receive 1 -> 3 @2 heartbeat ")));
+  select(events.findLast(event => event.text.startsWith("receive 1 -> 3 @2 Heartbeat ")));
   expect("handlers", displayedFunctions(), ["reject_stale"]);
 }
 

@@ -136,12 +136,12 @@ function flightButton(flight) {
   const arrow = make("i");
   arrow.style.rotate = `${Math.atan2(dy, dx)}rad`;
   const button = make("button", { className: "flight", title: `n${from + 1} → n${to + 1}` },
-    arrow, arrives ? "" : "✗ ", messageName(kinds[kind].name));
+    arrow, arrives ? "" : "✗ ", kinds[kind].name);
   // A moving button would leave the pointer before the click completes.
   button.onpointerdown = () => run(false);
   button.onclick = () => selectFlight(flight);
   button.dataset.key = `flight-${place}`;
-  button.classList.toggle("heartbeat", kinds[kind].name.startsWith("heartbeat"));
+  button.classList.toggle("heartbeat", kinds[kind].name.startsWith("Heartbeat"));
   button.classList.toggle("chosen", place === selectedSend());
   // Keep the longest names inside the panel.
   const margin = (FLIGHT[0] / 2 + 2.5) * rem(), x = places[from][0] + dx * part - dy * aside;

@@ -1,12 +1,11 @@
 // ---- The selected message, its rule and the source of its handler ---------------------------------
 
 /// Messages that bypass the rules for terms: see `ignores_term` in core/raft, and `Member::on_receive`.
-const IGNORES_TERM = ["request-pre-vote", "ask-state", "state", "state-kept",
-  "read-index", "forward", "returned", "ask-leases", "tell-leases"];
+const IGNORES_TERM = ["PreVote", "RecoveryRequest", "RecoveryChunk", "RecoveryAck",
+  "ReadIndexResponse", "Forward", "Returned", "LeaseRequests", "LeaseResponses"];
 /// How far “Next message” looks ahead, in microseconds. This exceeds the lessons' election timeouts.
 const MESSAGE_SEARCH = 5000000;
 
-const messageName = kind => RULES[kind]?.[0] ?? kind;
 /// The position of the event that sent the selected message.
 const selectedSend = () => (selected?.from ?? selected)?.place;
 
@@ -14,7 +13,7 @@ const selectedSend = () => (selected?.from ?? selected)?.place;
 function rulesFor(kind, term, currentTerm) {
   if (IGNORES_TERM.includes(kind) || currentTerm === undefined) return [kind];
   if (term > currentTerm) return ["higher-term", kind];
-  return term < currentTerm && kind !== "pre-vote" ? ["stale-term"] : [kind];
+  return term < currentTerm && kind !== "PreVoteResponse" ? ["stale-term"] : [kind];
 }
 
 /// Renames a trace line's fields to those of Figure 2.
@@ -22,7 +21,7 @@ const paperFields = content => content
   .replace(/\b(prev|last)=(\d+)@(\d+)/, "$1LogIndex=$2 $1LogTerm=$3")
   .replace(/^(yes|no)\b/, answer => `voteGranted=${answer === "yes"}`)
   .replace(" for ", " proposedTerm=").replace("prev=", "prevLogIndex=").replace("commit=", "leaderCommit=")
-  .replace("matched=", "matchIndex=").replace("settled=", "replicatedIndex=").replace(" quiet", " commitOnly");
+  .replace("matched=", "matchIndex=").replace("settled=", "replicatedIndex=").replace(" commit-only", " commitOnly");
 
 function showRule(event) {
   const kind = event && kinds[event.kind].name;
@@ -40,7 +39,7 @@ function showRule(event) {
   const delivery = receiver ? ` · ${say("receiver's term on arrival")}: ${receiver.term}`
     : flight ? ` · ${say("not delivered")}` : "";
   $("rule").replaceChildren(
-    make("h3", {}, make("b", {}, messageName(kind)), ` ${fields}${delivery} `, make("code", {}, paperFields(content))),
+    make("h3", {}, make("b", {}, kind), ` ${fields}${delivery} `, make("code", {}, paperFields(content))),
     ...rules.map(ruleText),
     ...rules.toReversed().flatMap(rule => library.handlers[rule]).map(excerpt));
   if (plan.bug) $("rule").firstChild.after(make("p", { className: "note" }, say("The source is shown without the planted bug.")));
@@ -51,7 +50,7 @@ function showRule(event) {
 }
 
 function ruleText(rule) {
-  const [, section, english, chinese] = RULES[rule];
+  const [section, english, chinese] = RULES[rule];
   return make("p", { className: "rule" }, language === "zh" ? chinese : english, " ", make("cite", {}, `(${section})`));
 }
 

@@ -1,7 +1,7 @@
 //! The trace: a line for everything that happens, and a hash of all lines.
 //!
 //! ```text
-//!   2.041337 n2 send 2 -> 1 @4 append-accepted matched=17
+//!   2.041337 n2 send 2 -> 1 @4 AppendAccepted matched=17
 //!   2.041337 n2 apply 16@4..17@4          every line --FNV-1a--> hash
 //! ```
 //! Two runs are equal if their hashes are. Each line is formatted once, into the hash and, if there

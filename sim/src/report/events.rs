@@ -18,7 +18,7 @@ const ROUTINE: [&str; 14] = [
 ];
 
 /// What an idle or a disconnected member keeps repeating. One line of each kind is enough.
-const IDLE: [&str; 3] = ["heartbeat", "removes 0 rows", "suspects that"];
+const IDLE: [&str; 3] = ["Heartbeat", "removes 0 rows", "suspects that"];
 /// Other lines may occur twice, which can be the failure.
 const MAX_REPEATS: usize = 2;
 

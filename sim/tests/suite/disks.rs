@@ -50,7 +50,7 @@ fn a_paused_member_rejects_snapshots_until_space_returns() {
         "snapshot-count 10; snapshot-catchup-entries 10; max-inflight-appends 4; \
          fault at 4s for 12s low-disk-space 2",
     );
-    let (rejected, installed) = (run.count("snapshot-refused"), run.count("n2 installed "));
+    let (rejected, installed) = (run.count("SnapshotRejected"), run.count("n2 installed "));
     assert!(rejected > 0 && installed == 1, "{rejected} rejected, {installed} installed");
 }
 

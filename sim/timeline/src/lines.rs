@@ -2,8 +2,8 @@
 //! send.
 //!
 //! ```text
-//!   "   2.041337 n2 send 2 -> 1 @4 vote yes"      [2041337, lane 1, kind vote, "send 2 -> 1 .."]
-//!   "   2.043010 n1 receive 2 -> 1 @4 vote yes"   [2043010, lane 0, kind vote, number of the send]
+//!   "   2.041337 n2 send 2 -> 1 @4 TimeoutNow"      [2041337, lane 1, kind 0, "send 2 -> 1 .."]
+//!   "   2.043010 n1 receive 2 -> 1 @4 TimeoutNow"   [2043010, lane 0, kind 0, the send's row]
 //! ```
 //! A send and its receive are matched by their identical message text. A receive belongs to the
 //! newest matching send that has not arrived yet. If there is none, it is a duplicate.
@@ -128,7 +128,7 @@ fn lane(name: &str, members: usize) -> Option<usize> {
     }
 }
 
-/// Returns the word after the term, such as `vote` in `2 -> 1 @4 vote yes`.
+/// Returns the word after the term, such as `PreVote` in `2 -> 1 @4 PreVote last=1@1`.
 fn message_kind(rest: &str) -> Option<&str> {
     let (_, payload) = rest.split_once('@')?;
     payload.split(' ').nth(1)
@@ -148,16 +148,16 @@ mod tests {
     #[test]
     fn receive_is_matched_to_its_send_by_text() {
         let rows = rows(&[
-            "   0.000010 n1 send 1 -> 2 @2 vote yes",
-            "   0.000020 n1 send 1 -> 2 @2 vote yes",
-            "   1.000030 n2 receive 1 -> 2 @2 vote yes",
-            "   1.000031 n2 receive 1 -> 2 @2 vote yes",
-            "   1.000032 n2 receive 1 -> 2 @2 vote yes",
-            "   1.000033 n2 receive 3 -> 2 @2 vote yes",
+            "   0.000010 n1 send 1 -> 2 @2 TimeoutNow",
+            "   0.000020 n1 send 1 -> 2 @2 TimeoutNow",
+            "   1.000030 n2 receive 1 -> 2 @2 TimeoutNow",
+            "   1.000031 n2 receive 1 -> 2 @2 TimeoutNow",
+            "   1.000032 n2 receive 1 -> 2 @2 TimeoutNow",
+            "   1.000033 n2 receive 3 -> 2 @2 TimeoutNow",
         ]);
         let ends: Vec<&str> = rows.iter().filter_map(|row| row.rsplit(',').next()).collect();
         assert_eq!(ends[2..5], ["1]", "0]", "1]"], "the newest, the one before, a second copy");
-        assert_eq!(rows[5], r#"[1000033,1,0,"receive 3 -> 2 @2 vote yes"]"#, "no matching send");
+        assert_eq!(rows[5], r#"[1000033,1,0,"receive 3 -> 2 @2 TimeoutNow"]"#, "no matching send");
     }
 
     #[test]

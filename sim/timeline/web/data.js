@@ -40,7 +40,7 @@ function laneFor(id) {
 
 function takeKinds(named) {
   for (const [name, message] of named.slice(kinds.length)) {
-    kinds.push({ at: kinds.length, name, message, count: 0, shown: !/^(heartbeat|Disk)/.test(name) });
+    kinds.push({ at: kinds.length, name, message, count: 0, shown: !/^(Heartbeat|Disk)/.test(name) });
   }
 }
 

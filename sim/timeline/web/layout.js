@@ -10,18 +10,19 @@ function readColours() {
   }
 }
 
-/// Requests and their answers have the same hue: append and append-accepted, request-vote and vote.
-const stem = name => name.replace(/^(request|ask)-/, "").replace(/-(accepted|rejected|echo)$/, "");
+const RESPONSE = /(Responses?|Accepted|Rejected|Ack)$/;
+/// Requests and their responses have the same hue, such as AppendEntries and AppendAccepted.
+const stem = name => name.replace(RESPONSE, "").replace(/^Install|(Entries|Requests?|Chunk)$/, "");
 const stems = [];
 function family(kind) {
   if (!stems.includes(stem(kind.name))) stems.push(stem(kind.name));
   return stems.indexOf(stem(kind.name));
 }
 function kindColour(kind) {
-  if (!kind.message || stem(kind.name) === "heartbeat") return ink.faint;
+  if (!kind.message || stem(kind.name) === "Heartbeat") return ink.faint;
   const hue = (215 + 137.5 * family(kind)) % 360;
-  const answer = stem(kind.name) !== kind.name && !/^(request|ask)-/.test(kind.name);
-  const light = dark ? (answer ? 74 : 64) : (answer ? 50 : 38);
+  const isResponse = RESPONSE.test(kind.name);
+  const light = dark ? (isResponse ? 74 : 64) : (isResponse ? 50 : 38);
   return `hsl(${hue} 65% ${light}%)`;
 }
 

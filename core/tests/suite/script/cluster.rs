@@ -1,7 +1,7 @@
 //! The members of a scripted cluster, and the network between them.
 //!
 //! Messages are queued in send order until a command delivers, drops, duplicates or delays them. A
-//! command can select by recipient (`n2`), sender (`from n1`), kind (`append`) and position (`3`).
+//! command can select by recipient (`n2`), sender (`from n1`), kind (`AppendEntries`) and position (`3`).
 //! A selector must match at least one message.
 
 use std::collections::{BTreeMap, BTreeSet};

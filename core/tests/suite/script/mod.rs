@@ -6,7 +6,7 @@
 //! cluster n1 n2 n3   # Commands.                       copied and run
 //! campaign n1
 //! ----                                                 separator
-//! n1: send n1 -> n2 @2 request-pre-vote last=1@1       output up to a blank line: regenerated
+//! n1: send n1 -> n2 @2 PreVote last=1@1       output up to a blank line: regenerated
 //! ```
 //! `traces/README.md` explains the commands. Network and cluster commands are in `cluster.rs`,
 //! member commands in `node.rs` and `snapshots.rs`, and watch commands in `watch.rs`.

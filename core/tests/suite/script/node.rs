@@ -264,7 +264,7 @@ impl Node {
     fn campaign(&mut self) -> Result<(), String> {
         let leads = self.member.view().leader == Some(self.config.raft.id);
         for _ in 0..100 * self.config.raft.election_timeout.0 {
-            if leads || self.lines.iter().any(|line| !line.contains(" request-vote ")) {
+            if leads || self.lines.iter().any(|line| !line.contains(" RequestVote ")) {
                 break;
             }
             self.lines.clear();

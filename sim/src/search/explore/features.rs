@@ -1,7 +1,7 @@
 //! The coverage of a run: the kinds of lines in its trace, and its nonzero counters.
 //!
 //! ```text
-//!   2.041337 n2 send 2 -> 1 @4 append-accepted matched=17      send -> append-accepted
+//!   2.041337 n2 send 2 -> 1 @4 AppendAccepted matched=17      send -> AppendAccepted
 //!   4.165000 begin fault 15 when anyone leads nth 1 ..         begin fault when anyone leads nth ..
 //! ```
 //! Without its numbers, a line describes what happened but not to which member. There are a few

@@ -321,12 +321,12 @@ impl Durable {
 
 /// Encodes entries as the bytes of a chunk, using the format of AppendEntries.
 fn to_bytes(entries: &[Entry]) -> Bytes {
-    let (prev, commit, quiet) = (LogId::default(), Index(0), false);
+    let (prev, commit, commit_only) = (LogId::default(), Index(0), false);
     let message = Message::AppendEntries(AppendEntries {
         prev_log: prev,
         entries: entries.to_vec(),
         leader_commit: commit,
-        commit_only: quiet,
+        commit_only,
     });
     let term = entries.last().map_or(Term(1), |last| last.term);
     let envelope = Envelope { from: NodeId(1), to: NodeId(1), term, message };
