@@ -30,8 +30,6 @@ mod bounded_queues;
 mod cluster_version;
 mod configuration;
 mod diagnosis;
-#[cfg(not(target_family = "wasm"))]
-pub(crate) mod differences;
 mod efficiency;
 mod election_timeout;
 mod failover;

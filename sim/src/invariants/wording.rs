@@ -8,8 +8,6 @@ use quorate_core::types::NodeId;
 
 /// The maximum bytes of one value in a verdict.
 const WIDTH: usize = 140;
-/// The bytes that are shown before the first difference between two long values.
-const CONTEXT: usize = 70;
 
 /// Lists members, as in `n1, n3`.
 pub(crate) fn members(ids: impl IntoIterator<Item = NodeId>) -> String {
@@ -39,21 +37,26 @@ pub(crate) fn brief(value: &dyn Debug) -> String {
     excerpt(&compact(value), 0)
 }
 
-/// Shows `<actual>; expected <expected>`. Long values are cut around their first difference.
+/// Shows `<actual>; expected <expected>`, narrowed to the first field that differs.
+#[cfg(not(target_family = "wasm"))]
 pub(crate) fn contrast(actual: &dyn Debug, expected: &dyn Debug) -> String {
-    comparison(excerpts(actual, expected), actual, expected)
+    use quorate_testkit::difference::Difference;
+
+    let Difference { path, actual, expected } =
+        Difference::of(&format!("{actual:?}"), &format!("{expected:?}"));
+    if path.is_empty() {
+        format!("{actual}; expected {expected}")
+    } else {
+        format!("{{{path}: {actual}}}; expected {{{path}: {expected}}}")
+    }
 }
 
-/// Marks `text` as a comparison, which the final verdict narrows to the first differing field.
-#[cfg_attr(target_family = "wasm", allow(unused_variables, reason = "the playground keeps `text`"))]
-pub(crate) fn comparison(text: String, actual: &dyn Debug, expected: &dyn Debug) -> String {
-    #[cfg(not(target_family = "wasm"))]
-    super::differences::record(&text, actual, expected);
-    text
-}
+/// The playground cannot link the testkit, so it cuts long values around their first difference.
+#[cfg(target_family = "wasm")]
+pub(crate) fn contrast(actual: &dyn Debug, expected: &dyn Debug) -> String {
+    /// The bytes that are shown before the difference.
+    const CONTEXT: usize = 70;
 
-/// The text of [`contrast`].
-pub(crate) fn excerpts(actual: &dyn Debug, expected: &dyn Debug) -> String {
     let (actual, expected) = (compact(actual), compact(expected));
     let common = actual.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
     let is_short = actual.len().max(expected.len()) <= WIDTH;
@@ -112,11 +115,10 @@ mod tests {
     }
 
     #[test]
-    fn long_values_are_cut_around_their_difference() {
+    fn a_contrast_names_the_first_field_that_differs() {
         let expected = vec![key(1); 100];
         let mut actual = expected.clone();
         actual[50] = key(7);
-        let text = contrast(&actual, &expected);
-        assert!(text.contains("version: 7") && text.len() < 3 * WIDTH, "{text}");
+        assert_eq!(contrast(&actual, &expected), "{[50].version: 7}; expected {[50].version: 1}");
     }
 }

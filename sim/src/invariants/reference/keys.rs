@@ -125,9 +125,7 @@ impl Keys {
                 prev_kv: before.clone(),
             });
             let (actual, expected) = (Vec::from_iter(actual), Vec::from_iter(expected));
-            let lines = |events: &[Event]| Vec::from_iter(events.iter().map(describe_event));
-            let text = wording::excerpts(&lines(&actual), &lines(&expected));
-            format!("the events are {}", wording::comparison(text, &actual, &expected))
+            format!("the events are {}", wording::contrast(&actual, &expected))
         })
     }
 
@@ -185,13 +183,6 @@ struct Event {
     key: String,
     kv: Option<KeyValue>,
     prev_kv: Option<KeyValue>,
-}
-
-fn describe_event(Event { revision: (main, sub), key, kv, prev_kv }: &Event) -> String {
-    let change = kv
-        .as_ref()
-        .map_or_else(|| format!("DELETE {key}"), |kv| format!("PUT {}", wording::compact(kv)));
-    format!("{change} at revision {main}.{sub} with prev_kv {}", wording::compact(&prev_kv))
 }
 
 /// Returns a header with only the revision. The responding member fills in the rest.

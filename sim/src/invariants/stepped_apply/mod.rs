@@ -160,14 +160,12 @@ fn same<T: PartialEq + std::fmt::Debug>(
     expected: impl IntoIterator<Item = T>,
 ) -> Result<(), String> {
     let (mut actual, mut expected) = (actual.into_iter(), expected.into_iter());
-    let show = |it: &Option<T>| it.as_ref().map_or("none".to_owned(), |it| format!("{it:?}"));
     loop {
         match (actual.next(), expected.next()) {
             (None, None) => return Ok(()),
             (actual, expected) if actual == expected => {}
             (actual, expected) => {
-                let text = format!("{:.300}; expected {:.300}", show(&actual), show(&expected));
-                return Err(format!("{what} {}", wording::comparison(text, &actual, &expected)));
+                return Err(format!("{what} {}", wording::contrast(&actual, &expected)));
             }
         }
     }

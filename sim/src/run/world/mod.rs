@@ -279,8 +279,6 @@ impl World {
         if let Err(violation) = &verdict {
             cluster.log(format_args!("violation of {violation}"));
         }
-        #[cfg(not(target_family = "wasm"))]
-        let verdict = invariants::differences::narrow(verdict);
         let Cluster { hosts, raft_model, out, now, .. } = cluster;
         let mut counters = out.counters;
         counters.merge(&out.tallies.into_inner());
