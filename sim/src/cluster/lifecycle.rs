@@ -156,7 +156,7 @@ fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool
             // Watchers are notified if the hub runs before the process exits.
             watch_hub::send(cluster, member, WatchInput::Stop);
             let exit_delay =
-                cluster.keyed_rng("goodbye").of(member as u64).of(boot).below(MAX_EXIT_DELAY);
+                cluster.keyed_rng("exit delay").of(member as u64).of(boot).below(MAX_EXIT_DELAY);
             cluster.schedule_after(exit_delay, Event::Stopped { host: member, boot });
             false
         }

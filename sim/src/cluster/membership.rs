@@ -58,7 +58,7 @@ pub(crate) fn exit_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: 
     }
     let now = cluster.now;
     let since = *cluster.hosts[member].removal_visible_at.get_or_insert(now);
-    let rng = cluster.keyed_rng("farewell").of(member as u64).of(cluster.hosts[member].boots);
+    let rng = cluster.keyed_rng("removal delay").of(member as u64).of(cluster.hosts[member].boots);
     if now >= since + rng.below(MAX_EXIT_DELAY) {
         retire_removed(cluster, hooks, member);
     }

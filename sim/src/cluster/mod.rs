@@ -253,7 +253,7 @@ impl Cluster {
         if rate == 0 || self.timeline.phase != Phase::Safety {
             return 0;
         }
-        let rng = self.keyed_rng("hiccup").of(member as u64).of(actor as u64).of(self.now);
+        let rng = self.keyed_rng("thread stall").of(member as u64).of(actor as u64).of(self.now);
         if rng.happens(rate) { 100 << rng.named("long").below(13) } else { 0 }
     }
 }

@@ -11,11 +11,6 @@ use super::{Cluster, Name, consensus, links};
 use crate::base::counters::Counter;
 use crate::plan::Actor;
 
-// Keys of random decisions. They are hashed, so recorded seeds depend on their spelling.
-const SNAPSHOT_WRITE_KEY: &str = "interrupt shelf";
-const SNAPSHOTS_KEY: &str = "shelf";
-const BACKEND_KEY: &str = "vault";
-
 /// Fails a file operation and kills the process, if a disk fault applies. Returns whether it did.
 pub(crate) fn fail_on_disk_error(
     cluster: &mut Cluster,
@@ -80,17 +75,17 @@ pub(crate) fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, pow
         host.data.log.interrupt(op, rng.named("interrupt"));
     }
     if let Some(op) = process.snapshot_op() {
-        host.data.snapshots.interrupt(op, rng.named(SNAPSHOT_WRITE_KEY));
+        host.data.snapshots.interrupt(op, rng.named("interrupt snapshot"));
     }
     if power_loss {
         let outage = host.data.log.lose_power(rng.named("disk"));
         cluster.out.add(Counter::SectorsLost, outage.lost);
         cluster.out.add(Counter::SectorsKept, outage.kept);
         cluster.out.add(Counter::DirectoryChangesLost, outage.names);
-        host.data.snapshots.lose_power(rng.named(SNAPSHOTS_KEY));
+        host.data.snapshots.lose_power(rng.named("snapshots"));
         host.data.identity.lose_power(rng.named("identity"));
     }
-    let lost_batches = host.data.store.crash(rng.named(BACKEND_KEY), power_loss);
+    let lost_batches = host.data.store.crash(rng.named("backend"), power_loss);
     cluster.out.add(Counter::BackendRollbacks, u64::from(lost_batches > 0));
     if let Stage::Running(running) = &process.stage {
         let was_compacting = running.store.has_pending_compaction();

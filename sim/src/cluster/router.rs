@@ -120,7 +120,7 @@ impl PendingCall {
 
 /// Returns the limits on the calls that may wait at a member.
 pub(crate) fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
-    let rng = cluster.keyed_rng("room").of(member as u64).of(cluster.hosts[member].boots);
+    let rng = cluster.keyed_rng("request queue").of(member as u64).of(cluster.hosts[member].boots);
     let small = rng.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.small_request_queues;
     WaitLimits {
         calls: if small { SMALL_QUEUE } else { usize::MAX },

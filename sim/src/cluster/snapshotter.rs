@@ -164,7 +164,7 @@ fn finish_persisting(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) ->
 /// see occasional shortages.
 fn space_for_snapshot(cluster: &Cluster, member: usize, chunk: &Chunk) -> SnapshotSpace {
     let host = &cluster.hosts[member];
-    let rng = || cluster.keyed_rng("room for snapshot").of(member as u64).of(host.boots);
+    let rng = || cluster.keyed_rng("snapshot space").of(member as u64).of(host.boots);
     let is_tight = cluster.plan.settings.corrupt_chunk_every > 0
         && cluster.timeline.phase == Phase::Safety
         && rng().of(cluster.now).below(8) == 0;
@@ -301,7 +301,7 @@ fn persist_chunk(
 /// Whether to corrupt this outgoing chunk.
 fn should_corrupt(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -> bool {
     let one_in = cluster.plan.settings.corrupt_chunk_every;
-    let rng = cluster.keyed_rng("spoils").of(member as u64).of(cluster.hosts[member].boots);
+    let rng = cluster.keyed_rng("corrupt chunk").of(member as u64).of(cluster.hosts[member].boots);
     one_in > 0
         && cluster.timeline.phase == Phase::Safety
         && rng.of(outgoing.0).of(offset).below(one_in) == 0

@@ -153,7 +153,7 @@ mod tests {
             store.sync();
             store.clear();
             assert!(store.rows().is_empty());
-            store.crash(KeyedRng::new(seed, "vault"), true);
+            store.crash(KeyedRng::new(seed, "backend"), true);
             store.rows().len()
         };
         let left: Vec<usize> = (0..50).map(left).collect();
@@ -168,7 +168,7 @@ mod tests {
             store.write(batch(1));
             store.sync();
             (2..=5).for_each(|n| store.write(batch(n)));
-            let lost_count = store.crash(KeyedRng::new(seed, "vault"), seed % 2 == 0);
+            let lost_count = store.crash(KeyedRng::new(seed, "backend"), seed % 2 == 0);
             let keys: Vec<u8> = store.rows().keys().map(|key| key[0]).collect();
             assert_eq!(keys, (1..=5 - lost_count as u8).collect::<Vec<_>>(), "seed {seed}");
             assert!(seed % 2 == 0 || lost_count <= MAX_BUFFERED_BATCHES as usize);

@@ -33,7 +33,7 @@ pub(crate) fn corrupt(
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
     process::crash(cluster, hooks, member, false);
-    let rng = cluster.keyed_rng("rot").of(u64::from(fault));
+    let rng = cluster.keyed_rng("corruption").of(u64::from(fault));
     let base = cluster.raft_model.log(member).base.index;
     let host = &mut cluster.hosts[member];
     if files == Files::WholeWal {

@@ -89,7 +89,7 @@ impl PowerLoss {
             return Ok(());
         }
         cluster.out.tally(Counter::PowerLossChecks, 1);
-        let rng = cluster.keyed_rng("imagined").of(member as u64).of(cluster.now);
+        let rng = cluster.keyed_rng("power loss check").of(member as u64).of(cluster.now);
         let mut before: Option<(Disk, Recovered)> = None;
         for nth in 0..OUTAGES {
             let host = &cluster.hosts[member];

@@ -77,7 +77,7 @@ fn check_recovery(cluster: &Cluster, member: usize, host: &Host) -> Result<(), S
         return Ok(());
     }
     let mut data = host.data.clone();
-    let rng = cluster.keyed_rng("rest").of(member as u64);
+    let rng = cluster.keyed_rng("restart check").of(member as u64);
     data.log.lose_power(rng.named("log"));
     data.snapshots.lose_power(rng.named("snapshots"));
     let found = wal::recover(&data.log, cluster.layout()).map_err(|error| error.to_string())?;

@@ -34,7 +34,7 @@ impl Checker for Restore {
         let mut watched = Ok(());
         let restored = Database::open(file.clone()).and_then(|database| {
             let summary = Summary::read(&database)?;
-            if cluster.keyed_rng("raised").of(cluster.now).happens(BUMP_PPM) {
+            if cluster.keyed_rng("bump revision").of(cluster.now).happens(BUMP_PPM) {
                 let with_bump = Restoration { bump: Some(1000), ..Restoration::default() };
                 watched =
                     check_watch_after_bump(cluster, member, &Store::restore(&database, with_bump)?);

@@ -20,7 +20,7 @@ pub(crate) fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number
     }
     let request = AlarmRequest {
         action: AlarmAction::Activate.into(),
-        member_id: 1 + rng.named("whom").below(cluster.plan.settings.members),
+        member_id: 1 + rng.named("member").below(cluster.plan.settings.members),
         // The alarm type NONE has no effect.
         alarm: if rng.named("none").below(4) == 0 { 0 } else { AlarmType::Corrupt.into() },
     };

@@ -40,7 +40,8 @@ pub(crate) fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
 fn draw(rng: KeyedRng) -> (String, Request) {
     let name = |what: &str| plan::Name::Number(rng.named(what).below(NAMES) as u8);
     let user = name("user").user();
-    let requester = if rng.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
+    let requester =
+        if rng.named("requester").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
     let role = if rng.named("root").below(8) == 0 { ROOT.to_owned() } else { name("role").role() };
     let request = match rng.named("what").below(9) {
         0 => Request::AuthStatus,

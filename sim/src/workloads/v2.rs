@@ -67,7 +67,7 @@ fn draw_change(rng: KeyedRng, now: i64, newest: u64) -> Change {
         0
     };
     let previous_value = if one_in("previous value", 8) {
-        rng.named("was").below(4).to_string()
+        rng.named("previous value").below(4).to_string()
     } else {
         String::new()
     };

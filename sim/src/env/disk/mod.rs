@@ -379,7 +379,7 @@ fn overwrite(content: &mut BytesMut, offset: usize, bytes: &[u8]) {
 /// How many of a sector's unsynced writes survive. In a quarter of all cases no sector of a
 /// file keeps any, in another quarter each keeps all; otherwise each is decided on its own.
 fn surviving_writes(rng: KeyedRng, sector: usize, versions: u64) -> u64 {
-    match rng.named("mood").below(4) {
+    match rng.named("surviving writes").below(4) {
         0 => 0,
         1 => versions,
         _ => rng.of(sector as u64).below(versions + 1),

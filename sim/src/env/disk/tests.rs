@@ -151,13 +151,17 @@ fn corruption_flips_one_bit_of_written_data() {
         let mut disk =
             disk(&[create("a", 3), write("a", 0, vec![1; 600]), sync("a"), create("b", 1)]);
         let before = content(&disk, "a");
-        let Some((name, at)) = disk.rot(|_| true, KeyedRng::new(seed, "rot")) else {
+        let Some((name, at)) = disk.rot(|_| true, KeyedRng::new(seed, "corruption")) else {
             panic!("no rot")
         };
         assert!(name == "a" && at < 600, "seed {seed}: {name} at {at}");
         let flipped = |(old, new): (&u8, &u8)| (old ^ new).count_ones();
         let after = content(&disk, "a");
         assert_eq!(before.iter().zip(&after).map(flipped).sum::<u32>(), 1, "seed {seed}");
-        assert_eq!(disk.rot(|name| name == "b", KeyedRng::new(seed, "rot")), None, "b is empty");
+        assert_eq!(
+            disk.rot(|name| name == "b", KeyedRng::new(seed, "corruption")),
+            None,
+            "b is empty"
+        );
     }
 }

@@ -282,7 +282,7 @@ impl Connections {
         connection.sent += 1;
         let (from, to) = (connection.hosts[end.side], connection.hosts[end.other().side]);
         self.latencies.between(from, to)
-            + connection.rng.named("way").of(connection.sent).below(self.jitter + 1)
+            + connection.rng.named("latency").of(connection.sent).below(self.jitter + 1)
     }
 
     /// Puts a signal for an end in flight.

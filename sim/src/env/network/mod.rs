@@ -56,7 +56,7 @@ impl LinkFault {
     /// Returns the source of its further decisions about a message, if it affects that message.
     fn roll(&self, rng: KeyedRng, from: usize, to: usize) -> Option<KeyedRng> {
         let here = self.member.is_none_or(|member| member == from || member == to);
-        let roll = rng.named("weather").of(u64::from(self.fault));
+        let roll = rng.named("fault").of(u64::from(self.fault));
         (here && roll.happens(self.rate)).then_some(roll)
     }
 }
@@ -367,11 +367,11 @@ impl Network {
         let mut disturbance = Disturbance::default();
         for each in &self.link_faults {
             let Some(roll) = each.roll(rng, from, to) else { continue };
-            let by = roll.named("by").below(each.max_delay + 1);
+            let by = roll.named("delay").below(each.max_delay + 1);
             match each.kind {
                 Kind::Loss => disturbance.lost = true,
                 Kind::Duplicate => {
-                    disturbance.repeated_after = Some(roll.named("by").below(20 * MILLI));
+                    disturbance.repeated_after = Some(roll.named("delay").below(20 * MILLI));
                 }
                 Kind::Reorder => disturbance.overtaken_for = Some(by),
                 Kind::Delay => disturbance.delay += by,
@@ -405,7 +405,7 @@ impl Network {
         counters: &mut Counters,
     ) -> Micros {
         let link = self.link(from, to);
-        let latency = self.latency(from, to) + rng.named("way").below(self.jitter + 1);
+        let latency = self.latency(from, to) + rng.named("latency").below(self.jitter + 1);
         counters.add(Counter::Delayed, u64::from(disturbance.delay > 0));
         let in_order = (now + latency + disturbance.delay).max(self.last_arrivals[link] + 1);
         if let Some(longer) = disturbance.overtaken_for {

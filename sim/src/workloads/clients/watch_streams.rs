@@ -487,7 +487,7 @@ fn count_response(cluster: &mut Cluster, response: &WatchResponse) {
 /// Returns whether the stream is opened with the require-leader option.
 fn needs_leader(cluster: &Cluster, (client, stream): (usize, Stream)) -> bool {
     let one_in = cluster.plan.settings.require_leader_every;
-    let rng = cluster.keyed_rng("led stream").of(client as u64).of(u64::from(stream.0));
+    let rng = cluster.keyed_rng("require leader").of(client as u64).of(u64::from(stream.0));
     one_in > 0 && rng.below(one_in) == 0
 }
 

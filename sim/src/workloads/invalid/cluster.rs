@@ -43,7 +43,7 @@ fn downgrade(version: &str, action: i32, error: &'static str) -> InvalidRequest 
 }
 
 fn unknown_member_change(rng: KeyedRng) -> (Option<Change>, &'static str) {
-    match rng.named("nobody").below(5) {
+    match rng.named("unknown member").below(5) {
         0 => (Some(Change::Remove(0)), "etcdserver: member not found"),
         1 => (Some(Change::Add(Member::default())), "etcdserver: given member URLs are invalid"),
         2 => (Some(Change::Remove(UNKNOWN_MEMBER)), "etcdserver: member not found"),
@@ -57,7 +57,7 @@ fn unknown_member_change(rng: KeyedRng) -> (Option<Change>, &'static str) {
 
 /// Picks a change that is invalid as long as the cluster has its initial members.
 fn initial_member_change(rng: KeyedRng, members: u64) -> (Option<Change>, &'static str) {
-    let (change, error) = match rng.named("founders").below(6) {
+    let (change, error) = match rng.named("initial members").below(6) {
         0 => (Change::Add(member(1, "sim://nowhere")), "etcdserver: member ID already exist"),
         1 => (
             Change::Add(member(UNKNOWN_MEMBER, "sim://n1")),

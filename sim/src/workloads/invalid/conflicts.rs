@@ -18,8 +18,8 @@ const PUT_KEYS: usize = KEYS.len() - 1;
 pub(crate) fn draw(rng: KeyedRng, strict: bool) -> Vec<RequestOp> {
     let rng = rng.named("conflict");
     let key = rng.named("key").below(PUT_KEYS as u64) as usize;
-    let count = 1 + rng.named("how many").below(6);
-    let covering = rng.named("culprit").below(count);
+    let count = 1 + rng.named("count").below(6);
+    let covering = rng.named("covering").below(count);
     let mut operations: Vec<RequestOp> = (0..count)
         .map(|nth| {
             let mut spans = (0..).map(|attempt| draw_delete(rng.of(nth).of(attempt), key, strict));
@@ -27,7 +27,7 @@ pub(crate) fn draw(rng: KeyedRng, strict: bool) -> Vec<RequestOp> {
             maybe_nested(rng.of(nth), fits.expect("there are spans of both kinds").0)
         })
         .collect();
-    let index = rng.named("place").below(2 * count).min(count) as usize;
+    let index = rng.named("index").below(2 * count).min(count) as usize;
     let put = put(KEYS[key]);
     operations.insert(index, if strict { put } else { maybe_nested(rng, put) });
     operations

@@ -23,7 +23,7 @@ pub(crate) type InvalidRequest = (Request, &'static str);
 
 /// Occasionally sends an invalid request alongside client call `number`.
 pub(crate) fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
-    if cluster.keyed_rng("nonsense").of(u64::from(number)).below(INVALID_ONE_IN) > 0 {
+    if cluster.keyed_rng("invalid request").of(u64::from(number)).below(INVALID_ONE_IN) > 0 {
         return;
     }
     let (request, _) = invalid_request(cluster, number);
@@ -33,7 +33,7 @@ pub(crate) fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) 
 
 /// Returns the invalid request that accompanies client call `number`.
 pub(crate) fn invalid_request(cluster: &Cluster, number: u32) -> InvalidRequest {
-    let rng = cluster.keyed_rng("nonsense").of(u64::from(number)).named("what");
+    let rng = cluster.keyed_rng("invalid request").of(u64::from(number)).named("what");
     let settings = &cluster.plan.settings;
     match rng.below(10) {
         0..4 => keys::draw(rng, settings),

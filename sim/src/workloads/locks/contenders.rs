@@ -126,9 +126,9 @@ impl LockClients {
         let rng = self.lock_rng(cluster, client, "call");
         let member = rng.named("member").below(cluster.plan.settings.members) as usize;
         let timeout = match self.list[client].stage {
-            Stage::Lock => 100 * MILLI + rng.named("patience").below(3 * SECOND),
+            Stage::Lock => 100 * MILLI + rng.named("timeout").below(3 * SECOND),
             Stage::Write if self.locks_again(cluster, client) => {
-                1 + rng.named("patience").below(10 * MILLI)
+                1 + rng.named("timeout").below(10 * MILLI)
             }
             Stage::Grant | Stage::Write | Stage::Leave => {
                 cluster.plan.settings.client_timeout.max(SECOND)
@@ -228,7 +228,7 @@ impl LockClients {
     }
 
     fn next_round(&mut self, cluster: &mut Cluster, client: usize) {
-        let pause = self.lock_rng(cluster, client, "rest").below(100 * MILLI);
+        let pause = self.lock_rng(cluster, client, "idle time").below(100 * MILLI);
         let state = &mut self.list[client];
         (state.stage, state.held, state.attempts) = (Stage::Grant, None, 0);
         state.round += 1;

@@ -120,7 +120,7 @@ impl ElectionObservers {
         let calls = state.calls;
         let rng = cluster.keyed_rng("observer waits").of(observer as u64).of(calls);
         let member = rng.named("member").below(cluster.hosts.len() as u64) as usize;
-        (member, SECOND + rng.named("patience").below(4 * SECOND))
+        (member, SECOND + rng.named("timeout").below(4 * SECOND))
     }
 
     /// Handles the outcome of a call, and schedules the next one.
@@ -162,7 +162,8 @@ impl LockCalls {
             self.begin_plain(cluster, caller, session, Request::Put(put));
             return;
         }
-        let is_unary = cluster.keyed_rng("ask once").of(observer as u64).of(calls).happens(250_000);
+        let is_unary =
+            cluster.keyed_rng("unary call").of(observer as u64).of(calls).happens(250_000);
         let request = LeaderRequest { name };
         self.begin_service_call(
             cluster,
