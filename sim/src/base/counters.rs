@@ -426,6 +426,8 @@ counters! {
     HungDisks = "hung disks",
     /// Loads of a value that a slow reader had to release.
     LoadsRepeated = "loads repeated",
+    /// Wrong passwords that a client repeated, and that were rejected without a check.
+    RepeatedPasswords = "wrong passwords repeated",
 }
 
 impl Counter {
