@@ -71,16 +71,9 @@ impl Loader {
         Self { partial: None, last_key: Vec::new(), recent: None, cache: None }
     }
 
-    /// Keeps only `recent` superseded values in memory, so that startup needs no more memory than
-    /// the running member. History must not be read until [`Store::archive_in`] attaches the
-    /// backend with these rows.
-    #[must_use]
-    pub fn keeping(self, recent: Option<Recent>) -> Self {
-        Self { recent, ..self }
-    }
-
-    /// Like [`Self::keeping`], but also keeps at most `bytes` of values in all. The store then needs
-    /// its backend for current values too.
+    /// Keeps only `recent` superseded values in memory, and at most `bytes` of values in all, so
+    /// that startup needs no more memory than the running member. Values must not be read until
+    /// [`Store::archive_in`] attaches the backend with these rows.
     #[must_use]
     pub fn caching(self, recent: Recent, bytes: u64) -> Self {
         Self { recent: Some(recent), cache: Some(bytes), ..self }

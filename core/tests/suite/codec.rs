@@ -161,7 +161,7 @@ impl Sender {
             Entry { index: before.index, term, command: self.bytes(20) }
         });
         let entries: Vec<Entry> = entries.collect();
-        // Such an AppendEntries only updates the commit index, and needs no response.
+        // An AppendEntries that only updates the commit index needs no response.
         let commit_only = entries.is_empty() && self.0.below(2) == 0;
         Message::AppendEntries(AppendEntries {
             prev_log: prev,

@@ -4,7 +4,6 @@ use std::io::{self, Write as _};
 
 use quorate_sim::base::counters::{Counter, Counters};
 use quorate_sim::base::time::{Micros, SECOND};
-use quorate_sim::run::Outcome;
 use quorate_sim::search::sweep::Tally;
 
 const FAULTS: [(&str, &[Counter]); 7] = [
@@ -21,7 +20,6 @@ const FAULTS: [(&str, &[Counter]); 7] = [
 ];
 
 /// The totals of several runs.
-#[derive(Default)]
 pub(crate) struct Coverage {
     runs: u64,
     failed: usize,
@@ -37,13 +35,6 @@ impl From<&Tally> for Coverage {
 }
 
 impl Coverage {
-    pub(crate) fn add(&mut self, outcome: &Outcome) {
-        self.runs += 1;
-        self.failed += usize::from(outcome.verdict.is_err());
-        self.simulated += outcome.simulated;
-        self.counters.merge(&outcome.counters);
-    }
-
     /// Writes directly to stderr, because the test harness hides a passing test's `eprintln!`.
     pub(crate) fn report(&self, subject: &str) {
         let Self { runs, failed, simulated, counters } = self;

@@ -77,7 +77,7 @@ fn restarted() -> (Store, Arc<DiskCopy>, i64) {
     let old_revision = node.store.revision();
     (0..40).for_each(|number| _ = node.put(&key(number), "w"));
     node.flush();
-    let loader = Loader::new().keeping(Some(Recent { changes: 10, bytes: u64::MAX }));
+    let loader = Loader::new().caching(Recent { changes: 10, bytes: u64::MAX }, 1 << 30);
     let mut store = load_with(loader, &node.disk).unwrap();
     let copy = DiskCopy::of(&mut store, 10);
     copy.follow(&node.disk, store.revision());
@@ -99,7 +99,7 @@ fn startup_leaves_recently_deleted_large_values_on_disk() {
     let old_revision = node.store.revision();
     node.delete("k", "l");
     node.flush();
-    let loader = Loader::new().keeping(Some(Recent { changes: 1000, bytes: 100_000 }));
+    let loader = Loader::new().caching(Recent { changes: 1000, bytes: 100_000 }, 1 << 30);
     let mut store = load_with(loader, &node.disk).unwrap();
     let copy = DiskCopy::of(&mut store, 1000);
     copy.follow(&node.disk, store.revision());

@@ -128,7 +128,7 @@ fn overlapping_pauses_suspend_all_tasks_of_a_process() {
 
 #[test]
 fn seeded_faults_do_not_starve_an_application() {
-    Test::new().seeds(0..5).time_limit(120 * SECOND).run(async |sim| {
+    Test::new().aimed_faults(false).seeds(0..5).time_limit(120 * SECOND).run(async |sim| {
         let (client, mut failed_at) = (Client::new(sim.channel()), Instant::now());
         while failed_at.elapsed() < 30 * SECOND {
             if client.put("a", "", 0).await.is_err() {

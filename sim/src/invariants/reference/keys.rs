@@ -178,6 +178,7 @@ fn key_value(record: &Record) -> Option<KeyValue> {
 
 /// A put, or a delete if it has no `kv`.
 #[derive(Debug)]
+#[expect(dead_code, reason = "a verdict prints the fields")]
 struct Event {
     revision: (i64, u64),
     key: String,
