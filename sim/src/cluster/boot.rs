@@ -77,7 +77,6 @@ pub(crate) fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> 
         peer_boots: vec![0; members],
     });
     cluster.out.changes.push(ProcessChange::Started(member));
-    lost_backend::refresh_peer_releases(cluster);
     cluster.log(format_args!("{} start {boot}", Name(member)));
     if boot > 1 {
         cluster.out.count(Counter::Restarts);
@@ -116,7 +115,6 @@ pub(crate) fn open_store(
     cluster.log(line);
     check_log(cluster, member, log_model, promised)?;
     cluster.raft_model.on_load(member, applied.index, State::from(&store))?;
-    let lacks_store = keyspace_sources.is_some();
     let running =
         match assemble(cluster, hooks, member, recovered, (store, history, keyspace_sources)) {
             Ok(running) => running,
@@ -124,9 +122,6 @@ pub(crate) fn open_store(
         };
     if let Some(process) = &mut cluster.hosts[member].process {
         process.stage = Stage::Running(Box::new(running));
-    }
-    if lacks_store && cluster.has_old_release(cluster) {
-        lost_backend::report_peer_releases(cluster, member);
     }
     archiver::start(cluster, hooks, member);
     hooks.checker.on_running(cluster, member)?;

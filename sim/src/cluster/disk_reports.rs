@@ -33,8 +33,8 @@ pub(crate) struct Disks {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
     pub sent: Micros,
-    /// Its [spare bytes](disk_space::spare), or `None` if its release predates reports.
-    pub spare: Option<u64>,
+    /// Its [spare bytes](disk_space::spare).
+    pub spare: u64,
     pub hears_quorum_with_space: bool,
     /// Its last log index, and the last one that the recipient had reported to it.
     pub last: Index,
@@ -45,14 +45,14 @@ pub(crate) struct Facts {
 struct InFlight {
     arrival: Micros,
     sender: NodeId,
-    report: Option<DiskReport>,
+    report: DiskReport,
     facts: Facts,
 }
 
 impl Disks {
     /// Keeps a report that has arrived on a stream for the next tick.
     pub(crate) fn receive(&mut self, sender: NodeId, report: DiskReport, facts: Facts) {
-        self.incoming.push(InFlight { arrival: 0, sender, report: Some(report), facts });
+        self.incoming.push(InFlight { arrival: 0, sender, report, facts });
     }
 
     /// Whether clients that require a leader must use another member.
@@ -70,16 +70,12 @@ pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, tick
     if !cluster.plan.settings.disk_reports {
         return;
     }
-    if cluster.runs_old_release(member) {
-        // This stands for the handshake, which shows the release.
-        return broadcast(cluster, member, false);
-    }
     let ([data, wal], now) = (disk_space::file_systems(cluster, member), cluster.now);
     let time = cluster.time_of(member);
     let Some(running) = cluster.hosts[member].running() else { return };
     let arrived = running.disks.incoming.extract_if(.., |it| it.arrival <= now);
     for InFlight { sender, report, facts, .. } in arrived {
-        running.consensus.report_peer_disks(sender, report);
+        running.consensus.report_peer_disks(sender, Some(report));
         running.observing.iter_mut().for_each(|it| it.observer.on_contact(sender));
         running.disks.delivered.insert(sender, (facts, time));
     }
@@ -110,7 +106,7 @@ pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, tick
             .log(format_args!("{name} transfers leadership to {target}: an fsync takes {latency}"));
     }
     if output.is_report_due {
-        broadcast(cluster, member, true);
+        broadcast(cluster, member);
     }
     cluster.report(hooks.checker.on_disks(cluster, member, &output));
     router::deliver_responses(cluster, hooks, member, rejections);
@@ -133,7 +129,7 @@ pub(crate) fn current(cluster: &Cluster, member: usize, peer: NodeId) -> Option<
 fn hears_quorum_with_space(cluster: &Cluster, member: usize) -> bool {
     let Some(running) = cluster.hosts[member].as_running() else { return false };
     let (spare, voters) = (disk_space::spare(cluster, member), running.consensus.configuration());
-    let with_space = |peer| recent(cluster, member, peer).filter(|it| it.spare > Some(0));
+    let with_space = |peer| recent(cluster, member, peer).filter(|it| it.spare > 0);
     let could_lead = |peer: &NodeId| {
         spec::is_voter(voters, *peer)
             && with_space(*peer).is_some_and(|it| it.hears_quorum_with_space)
@@ -142,22 +138,21 @@ fn hears_quorum_with_space(cluster: &Cluster, member: usize) -> bool {
         || (spare < disk_space::AMPLE && running.disks.delivered.keys().any(could_lead))
 }
 
-fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
+fn broadcast(cluster: &mut Cluster, member: usize) {
     let Some(running) = cluster.hosts[member].as_running() else { return };
     let facts = Facts {
         sent: cluster.now,
-        spare: has_reports.then(|| disk_space::spare(cluster, member)),
+        spare: disk_space::spare(cluster, member),
         hears_quorum_with_space: running.disks.hears_quorum_with_space,
         last: running.view.last.index,
         recipient_last: Index(0),
     };
     for peer in (0..cluster.hosts.len()).filter(|peer| *peer != member) {
-        let sender = cluster.hosts[member].as_running().filter(|_| has_reports);
-        let report =
-            sender.map(|it| DiskReport::decode(&it.consensus.disk_report(id(peer)).encode()));
-        let theirs = sender.and_then(|it| it.disks.delivered.get(&id(peer)));
+        let Some(sender) = cluster.hosts[member].as_running() else { return };
+        let report = DiskReport::decode(&sender.consensus.disk_report(id(peer)).encode());
+        let theirs = sender.disks.delivered.get(&id(peer));
         let facts = theirs.map_or(facts, |(it, _)| Facts { recipient_last: it.last, ..facts });
-        if let Some(report) = report.filter(|_| cluster.plan.settings.has_peer_streams()) {
+        if cluster.plan.settings.has_peer_streams() {
             streams::send_frame(cluster, member, peer, streams::Frame::DiskReport(report, facts));
         } else if links::has_live_route(cluster, member, peer)
             && let Some(arrival) = cluster.network.report_arrival(cluster.now, member, peer)

@@ -93,9 +93,7 @@ pub(crate) fn capacity(cluster: &Cluster, member: usize) -> WriteCapacity {
     let ([data, wal], quota) = (file_systems(cluster, member), quota(cluster));
     let with_disks =
         WriteCapacity::with_disks(quota, store, id(member), data.measured, wal.measured);
-    let capacity =
-        state(cluster, member).capacity(WriteCapacity::new(quota, store, id(member)), with_disks);
-    capacity.among_old_members(cluster.has_old_release(cluster))
+    state(cluster, member).capacity(WriteCapacity::new(quota, store, id(member)), with_disks)
 }
 
 /// How a member's disk space affects it.

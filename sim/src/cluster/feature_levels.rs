@@ -59,8 +59,7 @@ pub(crate) fn start(cluster: &mut Cluster, member: usize) {
 
 /// The highest level that a member's latest process supports.
 pub(crate) fn supported(cluster: &Cluster, member: usize) -> FeatureLevel {
-    let is_old = cluster.runs_old_release(member) || cluster.levels[member].is_base_level;
-    if is_old || !cluster.plan.settings.feature_levels {
+    if cluster.levels[member].is_base_level || !cluster.plan.settings.feature_levels {
         FeatureLevel::BASE
     } else {
         FeatureLevel::LATEST

@@ -92,11 +92,9 @@ pub(crate) fn peer_urls(cluster: &Cluster) -> usize {
     1 + cluster.plan.settings.dead_peer_urls as usize
 }
 
-/// Whether a member reports refused connections to Raft.
-pub(crate) fn has_fast_failover(cluster: &Cluster, member: usize) -> bool {
-    cluster.plan.settings.fast_failover
-        && cluster.plan.settings.has_peer_connections()
-        && !cluster.runs_old_release(member)
+/// Whether members report refused connections to Raft.
+pub(crate) fn has_fast_failover(cluster: &Cluster) -> bool {
+    cluster.plan.settings.fast_failover && cluster.plan.settings.has_peer_connections()
 }
 
 /// Whether a member has a connection to a peer, or a dial in progress.
@@ -218,7 +216,7 @@ pub(crate) fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
             forget_end(cluster, end);
             let event = if reason == REFUSED { LinkEvent::Refused } else { LinkEvent::Failed };
             cluster.report(hooks.checker.on_link(cluster, host, peer, event));
-            if reason == REFUSED && has_fast_failover(cluster, host) {
+            if reason == REFUSED && has_fast_failover(cluster) {
                 return on_refused(cluster, hooks, host, peer, attempt);
             }
             Input::Failed(attempt, reason.to_owned())
@@ -438,10 +436,7 @@ fn on_incoming(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let id = ConnectionId::Accepted(number);
     peer_link.open.insert(id, end);
     cluster.network.connections.accept(end, EndOwner { host, boot, id });
-    if [host, peer]
-        .iter()
-        .all(|it| cluster.plan.settings.has_peer_streams() && !cluster.runs_old_release(*it))
-    {
+    if cluster.plan.settings.has_peer_streams() {
         cluster.network.connections.enable_fragments(end);
     }
     schedule_signal(cluster, end.other(), Signal::Reached, MILLI / 10);

@@ -31,19 +31,6 @@ impl Cluster {
         }
     }
 
-    /// Whether a member runs the old release, which has no authentication.
-    pub(crate) fn runs_old_release(&self, member: usize) -> bool {
-        let (settings, number) = (&self.plan.settings, member as u64 + 1);
-        let older =
-            number <= settings.members && number + settings.old_release_count > settings.members;
-        (settings.old_release_member == number || older) && self.hosts[member].boots <= 1
-    }
-
-    /// Whether any member runs the old release, in which case there can be no users.
-    pub(crate) fn has_old_release(&self, cluster: &Cluster) -> bool {
-        (0..cluster.hosts.len()).any(|member| self.runs_old_release(member))
-    }
-
     pub(crate) fn follower_of(&self, leader: usize) -> Option<usize> {
         let members = self.hosts.len();
         let mut others = (1..members).map(|step| (leader + step) % members);

@@ -151,7 +151,7 @@ fn is_wanted(cluster: &mut Cluster, hooks: &mut Hooks, origin: CallOrigin) -> bo
 }
 
 fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOrigin, call: Call) {
-    let (outdated, learner) = (cluster.has_old_release(cluster), cluster.is_learner(member));
+    let learner = cluster.is_learner(member);
     // The server reads this separately from the store, and the cluster may grow in between.
     let seems_alone = cluster.keyed_rng("seems alone").of(cluster.now).below(8) == 0;
     cluster.report(hooks.checker.before_admit(cluster, member, origin, &call.request));
@@ -163,7 +163,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let has_leader = view.leader.is_some() && !running.disks.hides_leader();
     let auth_enabled = running.store.auth().is_enabled();
     let limits = running.limits;
-    let state = MemberState { ready, has_leader, outdated, learner, versions: Ok(()) };
+    let state = MemberState { ready, has_leader, outdated: false, learner, versions: Ok(()) };
     let is_linearizable = is_linearizable_read(&call.request);
     let route = match call.admission(state) {
         Admission::Enter if !ready && must_wait(&call) => {

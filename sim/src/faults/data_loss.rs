@@ -159,7 +159,6 @@ fn can_replace_backends(cluster: &Cluster, member: usize) -> bool {
         let is_source = |peer: usize| {
             spec::is_voter(cluster.raft_model.configuration_of(lost), id(peer))
                 && !cluster.hosts[peer].removal_requested
-                && !cluster.runs_old_release(peer)
                 && cluster.hosts[peer].data.synced_position().index >= base
         };
         base.0 == 0 || members().filter(|it| !is_lost(it)).any(is_source)

@@ -6,14 +6,11 @@ use std::collections::BTreeMap;
 use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
-use quorate_core::raft::{Entry, Envelope, Message, RoleKind};
-use quorate_core::request::check_txn;
+use quorate_core::raft::RoleKind;
 use quorate_core::version::{ClusterVersion, Running};
 use quorate_core::wal::Write;
 
-use super::wording;
 use crate::base::counters::Counter;
-use crate::base::ids::index_of;
 use crate::base::time::{Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
@@ -31,34 +28,6 @@ pub(crate) struct VersionRules {
 }
 
 impl Checker for VersionRules {
-    /// A member that runs the previous release receives only commands that it understands.
-    fn before_apply(&mut self, cluster: &Cluster, member: usize, entry: &Entry) -> Check {
-        if !cluster.runs_old_release(member) {
-            return Ok(());
-        }
-        let command = Command::decode(entry.command.clone()).unwrap_or_default();
-        let unknown = |action: &Action| {
-            matches!(
-                action,
-                Action::Auth(_)
-                    | Action::Alarm(_)
-                    | Action::RaisedAlarm(_)
-                    | Action::MemberChange(_)
-                    | Action::Voters(_)
-            ) || matches!(action, Action::Txn(txn) if check_txn(txn, usize::MAX).is_err())
-        };
-        if command.action.as_ref().is_some_and(unknown) {
-            let what = format!(
-                "{} runs the previous release, which cannot apply entry {}; expected no such \
-                 entry before its upgrade",
-                Name(member),
-                entry.index
-            );
-            return Violation::of(Invariant::MemberMustStart, what);
-        }
-        Ok(())
-    }
-
     /// Checks that members agree on the version, and that it moves only in the permitted direction.
     fn on_store_change(&mut self, cluster: &Cluster, member: usize) -> Check {
         let Some(store) = cluster.hosts[member].store().filter(|_| cluster.has_versions()) else {
@@ -160,24 +129,6 @@ impl Checker for VersionRules {
                 );
                 return Violation::of(Invariant::ClusterVersion, what);
             }
-        }
-        Ok(())
-    }
-
-    /// The previous release closes a connection on an unknown message, so it must not receive one.
-    fn on_deliver(&mut self, cluster: &Cluster, _: usize, envelope: &Envelope) -> Check {
-        let to = index_of(envelope.to);
-        let is_new = matches!(
-            envelope.message,
-            Message::RecoveryRequest { .. } | Message::RecoveryChunk { .. }
-        );
-        if is_new && cluster.runs_old_release(to) {
-            let what = format!(
-                "{}, but {} runs the previous release, which cannot decode that",
-                wording::sends(envelope),
-                Name(to)
-            );
-            return Violation::of(Invariant::MemberMustStart, what);
         }
         Ok(())
     }

@@ -90,7 +90,7 @@ impl Checker for ElectionTimeout {
         event: LinkEvent,
     ) -> Check {
         if event == LinkEvent::Refused
-            && links::has_fast_failover(cluster, member)
+            && links::has_fast_failover(cluster)
             && !links::has_socket(cluster, member, peer)
             && cluster.hosts[member].view().is_some_and(|view| view.leader == Some(id(peer)))
         {

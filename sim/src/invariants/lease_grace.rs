@@ -152,7 +152,7 @@ impl Checker for LeaseGrace {
 }
 
 /// Checks that no TTL is so short that the lease could expire before a new leader can renew it
-/// (LE-2). Plans with the previous release are exempt, because it grants such leases.
+/// (LE-2).
 fn check_min_ttl(cluster: &Cluster, facts: &[Fact]) -> Check {
     let settings = &cluster.plan.settings;
     let min_ttl = (3 * settings.election_timeout).div_ceil(2 * SECOND).cast_signed();
@@ -160,13 +160,9 @@ fn check_min_ttl(cluster: &Cluster, facts: &[Fact]) -> Check {
         Fact::LeaseGranted(id, span) if span.ttl.0 < min_ttl => Some((id, span.ttl)),
         _ => None,
     });
-    match granted {
-        Some((id, ttl)) if settings.old_release_member + settings.old_release_count == 0 => {
-            let what = format!("lease {id} is granted for {ttl}; the minimum is {min_ttl} s");
-            Violation::of(Invariant::LeaseGrace, what)
-        }
-        Some(_) | None => Ok(()),
-    }
+    let Some((id, ttl)) = granted else { return Ok(()) };
+    let what = format!("lease {id} is granted for {ttl}; the minimum is {min_ttl} s");
+    Violation::of(Invariant::LeaseGrace, what)
 }
 
 /// Returns the index of the grant that a command's checkpoint for this lease refers to.

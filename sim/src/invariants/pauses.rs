@@ -71,7 +71,6 @@ fn contradiction(
     let running = cluster.hosts[member].as_running()?;
     let (disks, voters) = (&running.disks, running.consensus.configuration());
     let is_dispensable = || spec::is_quorum(voters, |voter| voter != id(member));
-    let mut older = disks.delivered.iter().filter(|(_, (facts, _))| facts.spare.is_none());
     let recent = |peer| disk_reports::recent(cluster, member, peer);
     let leader = running.consensus.raft_node().leader_id().filter(|leader| *leader != id(member));
     match state {
@@ -79,7 +78,7 @@ fn contradiction(
         SpaceState::Available => (!is_dispensable())
             .then_some("accepts writes regardless of its disk, although every quorum needs it"),
         SpaceState::QuorumFull => {
-            let has_space = |it| recent(it).and_then(|it| it.spare).is_none_or(|it| it >= AMPLE);
+            let has_space = |it| recent(it).is_none_or(|it| it.spare >= AMPLE);
             spec::is_quorum(voters, has_space)
                 .then_some("rejects writes with NOSPACE, although a quorum has space")
         }
@@ -93,9 +92,8 @@ fn contradiction(
             (!is_spared).then_some("pauses appends, although no leader reaches a quorum with space")
         }
         SpaceState::Undecided => disk_reports::current(cluster, member, leader?)
-            .filter(|facts| facts.spare.is_some())
             .map(|_| "pauses appends until its leader reports, although it has the report"),
-        _ => (!is_full && is_dispensable() && older.next().is_none())
+        _ => (!is_full && is_dispensable())
             .then_some("limits writes by its disk, although it has space and no quorum needs it"),
     }
 }

@@ -219,10 +219,6 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
             needs(all.lock_clients > 0, "lock-clients")
         }
         "lock_clients" => needs(!all.auth, "auth off"),
-        "old_release_member" => {
-            needs(all.old_release_member <= all.machines() as u64, "that many machines")
-        }
-        "old_release_count" => needs(all.old_release_count <= all.members, "that many members"),
         // Without pre-vote, the partitioned follower of these checks deposes the leader.
         "availability_check" | "catchup_check" if !all.pre_vote => needs(false, "pre-vote on"),
         "availability_check" => needs(all.machines() >= 3, "three members")

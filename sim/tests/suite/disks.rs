@@ -128,12 +128,6 @@ fn a_healthy_member_is_not_removed_while_another_is_paused() {
 }
 
 #[test]
-fn low_disk_space_does_not_pause_appends_in_a_mixed_version_cluster() {
-    let run = Trace::of("members 5; old-release-member 5; fault at 4s for 16s low-disk-space 1");
-    assert!(run.count(PAUSES) == 0 && run.count(NO_SPACE) > 0);
-}
-
-#[test]
 fn only_a_leader_that_stays_slower_than_a_quorum_transfers_leadership() {
     for (faults, transfers) in [
         ("isolation-check on; fault at 4s for 16s slow-disk leader 600", 1),

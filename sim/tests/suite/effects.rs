@@ -104,7 +104,7 @@ fn the_plans_of_the_manual_run_without_a_warning() {
             .map(|it| it.1.trim())
             .filter(|it| headers.iter().any(|header| it.starts_with(header)))
         {
-            let shows_failure = plan.contains("unfenced-writes") || plan.contains("old-handshake");
+            let shows_failure = plan.contains("unfenced-writes");
             let mut results = vec![run("manual", plan)];
             if plan.starts_with(headers[0]) {
                 let path = file("manual", plan.as_bytes());

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use quorate_sim::base::violation::Invariant;
 use quorate_sim::run::small_worlds::SmallWorld;
 use quorate_sim::run::startup::StartupPlan;
 use quorate_testkit::migration::{Mistake, world_with};
 use quorate_testkit::worlds::{ALL, World};
+
+const REFERENCE: &str = include_str!("../../../docs/startup-plans.md");
 
 /// Runs a plan that must pass, and returns its events.
 fn events(plan: &StartupPlan) -> String {
@@ -23,33 +24,64 @@ fn plan(lines: &str) -> StartupPlan {
     format!("quorate startup plan 1\n{}", lines.replace("; ", "\n")).parse().unwrap()
 }
 
+/// The plan that the reference shows.
+fn documented_plan() -> StartupPlan {
+    REFERENCE.split("```").nth(1).unwrap().trim_start_matches("text").parse().unwrap()
+}
+
+/// Plans in which a running copy of a data directory meets the peers of the original.
+const RUNNING_COPIES: [&str; 4] = [
+    "seed 17; members 3; run-copies 1 crash 36",
+    "seed 1; members 3; run-copy 2",
+    "members 3; run-forced-copy 2 partitioned",
+    "seed 2; add 3 crash 18; run-copies 1 partitioned crash 5",
+];
+
 #[test]
-fn random_seeds_find_the_split_brain_of_the_old_handshake() {
-    let old = |seed| format!("{}old-handshake", StartupPlan::draw(seed)).parse::<StartupPlan>();
-    let splits =
-        |plan: &StartupPlan| plan.run(None).is_err_and(|it| it.what.contains("split brain"));
-    let found = (1..20).map(|seed| old(seed).unwrap()).find(splits).expect("no seed finds it");
-    let shrunk = found.shrink(Invariant::ElectionSafety).to_string();
-    assert!(shrunk.lines().count() < 10, "{shrunk}");
-    assert!(events(&shrunk.replace("old-handshake", "").parse().unwrap()).contains("is rejected"));
+fn an_emptied_sole_voter_is_rejected() {
+    assert!(events(&documented_plan()).contains("n1 is rejected"));
 }
 
 #[test]
-fn random_seeds_find_that_a_copy_stops_its_original_without_the_probe() {
-    let unprobed = |plan: &StartupPlan| format!("{plan}no-probe").parse::<StartupPlan>().unwrap();
-    let stops = |plan: &StartupPlan| {
-        unprobed(plan).run(None).is_err_and(|it| it.invariant == Invariant::MemberMustStart)
-    };
-    let found = (1..20).map(StartupPlan::draw).find(stops).expect("no seed finds it");
-    assert_eq!(found.run(None), Ok(()));
-    for lines in [
-        "seed 17; members 3; run-copies 1 crash 36",
-        "seed 1; members 3; run-copy 2",
-        "members 3; run-forced-copy 2 partitioned",
-        "seed 2; add 3 crash 18; run-copies 1 partitioned crash 5",
-    ] {
-        assert!(stops(&plan(lines)), "{lines}");
+fn a_running_copy_does_not_stop_its_original() {
+    for lines in RUNNING_COPIES {
         assert_eq!(plan(lines).run(None), Ok(()), "{lines}");
+    }
+}
+
+#[cfg(planted)]
+mod planted {
+    use quorate_sim::base::bug::Bug;
+    use quorate_sim::base::violation::Invariant;
+
+    use super::*;
+
+    #[test]
+    fn random_seeds_find_the_split_brain_of_a_sole_voter_that_ignores_evidence() {
+        Bug::activate(Some("sole-voter-ignores-evidence".parse().unwrap()));
+        let verdict = documented_plan().run(None).unwrap_err().what;
+        assert!(verdict.starts_with("split brain") && verdict.contains("; expected"), "{verdict}");
+        let splits =
+            |plan: &StartupPlan| plan.run(None).is_err_and(|it| it.what.contains("split brain"));
+        let found = (1..20).map(StartupPlan::draw).find(splits).expect("no seed finds it");
+        let shrunk = found.shrink(Invariant::ElectionSafety);
+        assert!(shrunk.to_string().lines().count() < 9, "{shrunk}");
+        Bug::activate(None);
+        assert!(events(&shrunk).contains("is rejected"));
+    }
+
+    #[test]
+    fn random_seeds_find_that_a_copy_stops_its_original_without_the_probe() {
+        Bug::activate(Some("new-process-is-not-probed".parse().unwrap()));
+        let stops = |plan: &StartupPlan| {
+            plan.run(None).is_err_and(|it| it.invariant == Invariant::MemberMustStart)
+        };
+        let found = (1..20).map(StartupPlan::draw).find(stops).expect("no seed finds it");
+        for lines in RUNNING_COPIES {
+            assert!(stops(&plan(lines)), "{lines}");
+        }
+        Bug::activate(None);
+        assert_eq!(found.run(None), Ok(()));
     }
 }
 
@@ -194,6 +226,16 @@ fn a_released_line_without_effect_gets_a_warning() {
         ("restart 1 partitioned", "line 2: `partitioned` has no effect on `restart`"),
         ("copy 1 crash 3", "line 2: `crash` has no effect: `copy` starts no process"),
         ("seed 1; seed 2", "line 2: line 3 overrides `seed`"),
+        (
+            "old-handshake",
+            "line 2: the setting `old-handshake` no longer exists; use \
+             BUG=sole-voter-ignores-evidence instead",
+        ),
+        (
+            "no-probe",
+            "line 2: the setting `no-probe` no longer exists; use BUG=new-process-is-not-probed \
+             instead",
+        ),
     ] {
         assert_eq!(warnings(lines).unwrap(), [expected]);
         assert_eq!(plan(lines).run(None), Ok(()), "{lines}");
@@ -211,7 +253,7 @@ fn any_other_line_without_effect_is_rejected() {
         ("add 2 overlap 1; copy 2", "line 3: `copy` must wait for `add 2 overlap 1`"),
         ("add 2 overlap 1001; add 3", "line 2: expected an overlap of at most 1000"),
         ("add 2 crash 1 power-loss 2", "line 2: expected only one interruption"),
-        ("no-probe off", "line 2: expected no value"),
+        ("seed", "line 2: expected one number"),
     ] {
         let error = warnings(lines).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
@@ -223,9 +265,8 @@ fn any_other_line_without_effect_is_rejected() {
 
 #[test]
 fn the_reference_lists_exactly_the_keywords_of_the_parser() {
-    let page = include_str!("../../../docs/startup-plans.md");
     let mut documented = BTreeSet::new();
-    for row in page.lines().filter(|line| line.starts_with("| ")).skip(1) {
+    for row in REFERENCE.lines().filter(|line| line.starts_with("| ")).skip(1) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
         for form in cells[2].split('`').skip(1).step_by(2) {
             documented.insert(form.split(' ').next().unwrap().to_owned());
@@ -238,10 +279,6 @@ fn the_reference_lists_exactly_the_keywords_of_the_parser() {
     let errors = ["unknown", "add 2 unknown"].map(|line| warnings(line).unwrap_err());
     let accepted = errors.iter().flat_map(|it| it.split_once("one of ").unwrap().1.split(", "));
     assert_eq!(documented, accepted.map(String::from).collect());
-
-    let example = page.split("```").nth(1).unwrap().trim_start_matches("text");
-    let verdict = example.parse::<StartupPlan>().unwrap().run(None).unwrap_err().what;
-    assert!(verdict.starts_with("split brain") && verdict.contains("; expected"), "{verdict}");
 }
 
 #[test]

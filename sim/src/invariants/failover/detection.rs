@@ -48,7 +48,7 @@ impl Detection {
                 let url = dials.pending.take();
                 dials.refused.extend(url.filter(|_| !links::has_socket(cluster, member, peer)));
                 return dials.refused.len() == links::peer_urls(cluster)
-                    && links::has_fast_failover(cluster, member);
+                    && links::has_fast_failover(cluster);
             }
             LinkEvent::Failed => dials.pending = None,
             LinkEvent::Established => *dials = Dials::default(),
@@ -72,7 +72,7 @@ impl Detection {
         let leader = cluster.hosts[member].view().and_then(|view| view.leader).map(index_of);
         let dead = leader.filter(|leader| cluster.hosts[*leader].process.is_none());
         self.dead_leader.take_if(|(leader, _)| Some(*leader) != dead);
-        let Some(leader) = dead.filter(|_| links::has_fast_failover(cluster, member)) else {
+        let Some(leader) = dead.filter(|_| links::has_fast_failover(cluster)) else {
             return Ok(());
         };
         // After a power loss or in a partition, connections stay open and dials hang.

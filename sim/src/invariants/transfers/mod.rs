@@ -78,7 +78,7 @@ impl Transfers {
         let is_faster = |peer| {
             disk_reports::recent(cluster, member, peer).is_some_and(|facts| {
                 let theirs = self.0[index_of(peer)].fsyncs.latency_at(facts.sent);
-                facts.spare > Some(0) && SLOW_FACTOR * theirs < own.latency()
+                facts.spare > 0 && SLOW_FACTOR * theirs < own.latency()
             })
         };
         if !is_faster(target) {

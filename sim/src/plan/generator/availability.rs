@@ -25,8 +25,7 @@ impl PlanBuilder {
             self.faults.clear();
             settings.require_success = true;
             // These settings cause rejections, or start with members that must be killed.
-            (settings.old_release_member, settings.old_release_count, settings.spare_machines) =
-                (0, 0, 0);
+            settings.spare_machines = 0;
             (settings.quota_bytes, settings.manual_alarms) = (defaults.quota_bytes, false);
             settings.small_request_queues = false;
             // These faults can keep a lagging member from receiving a snapshot.

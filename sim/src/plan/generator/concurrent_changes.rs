@@ -27,10 +27,7 @@ impl PlanBuilder {
             return;
         }
         let settings = &mut self.settings;
-        if settings.members > 2
-            && settings.old_release_count == 0
-            && rng.named("pair").happens(TWO_MEMBERS_PPM)
-        {
+        if settings.members > 2 && rng.named("pair").happens(TWO_MEMBERS_PPM) {
             // The machines stay the same.
             settings.spare_machines += settings.members - 2;
             settings.members = 2;

@@ -25,10 +25,7 @@ impl PlanBuilder {
     pub(super) fn known_to_removed(&mut self, ops: &mut Vec<Op>) {
         let rng = KeyedRng::new(self.settings.seed, "known to the removed");
         let settings = &mut self.settings;
-        if settings.spare_machines == 0
-            || settings.old_release_count > 0
-            || !rng.happens(self.density.scale(SHARE_PPM))
-        {
+        if settings.spare_machines == 0 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         (settings.members, settings.spare_machines, settings.undialable_member) = (4, 1, 0);

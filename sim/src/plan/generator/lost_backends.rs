@@ -18,10 +18,7 @@ impl PlanBuilder {
     pub(super) fn lost_backends(&mut self) {
         let rng = KeyedRng::new(self.settings.seed, "lost stores");
         let settings = &self.settings;
-        if settings.members == 1
-            || settings.old_release_member > 0
-            || !rng.happens(self.density.scale(SHARE_PPM))
-        {
+        if settings.members == 1 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let (members, from) = (settings.members, SECOND / 2);

@@ -65,7 +65,7 @@ impl Plan {
         let is_unordered = self.has_unordered_network();
         let it = &mut self.settings;
         let rng = KeyedRng::new(it.seed, "streams");
-        let has_older = it.old_release_member + it.old_release_count + it.base_level_count > 0;
+        let has_older = it.base_level_count > 0;
         // These plans test Raft's own pacing, which serves older peers.
         let is_paced_by_raft = it.bandwidth > 0 || it.latency > 100 * MILLI;
         let has_streams = it.has_peer_connections()

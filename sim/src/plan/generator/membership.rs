@@ -4,7 +4,6 @@
 //!   spare machines are added                some as learners, which are promoted later
 //!   members are removed, often the leader   some are restarted afterwards
 //!   a fault follows right after a change    a crash, a pause or a partition
-//!   some members start at the old release   no change succeeds until all are upgraded
 //! ```
 
 use quorate_core::random::Random;
@@ -25,10 +24,7 @@ impl PlanBuilder {
         let main_random = std::mem::replace(&mut self.random, own);
         // Runs that bootstrap the cluster have no membership changes.
         let share = self.density.scale(SHARE_PPM) / (ALWAYS / 100);
-        if self.chance(share.into())
-            && self.settings.old_release_member == 0
-            && !self.settings.bootstrap
-        {
+        if self.chance(share.into()) && !self.settings.bootstrap {
             self.change_members();
         }
         self.random = main_random;
@@ -45,9 +41,6 @@ impl PlanBuilder {
         // A member becomes a voter only after it has published its name.
         (settings.publish_attributes, settings.catchup_check, settings.expiry_check_ttl) =
             (true, false, 0);
-        if self.chance(20) {
-            self.upgrade_members();
-        }
         let first = self.settings.members as u8;
         for machine in first + 1..=first + self.settings.spare_machines as u8 {
             let at = self.span(200 * MILLI, self.settings.duration * 3 / 4);
@@ -101,21 +94,6 @@ impl PlanBuilder {
         for _ in 0..3 {
             let later = at + self.span(50 * MILLI, 4 * SECOND);
             self.change(later, target, MemberOp::Promote);
-        }
-    }
-
-    /// Starts some members at the old release, and upgrades them one by one.
-    fn upgrade_members(&mut self) {
-        let members = self.settings.members;
-        self.settings.old_release_count = self.between(1, members);
-        // The old release exits at a cluster version entry or a v2 entry.
-        self.settings.downgrade_interval = 0;
-        self.settings.v2_requests = false;
-        let mut at = 300 * MILLI;
-        for member in members - self.settings.old_release_count + 1..=members {
-            at += self.span(50 * MILLI, 500 * MILLI);
-            let lasts = self.span(20 * MILLI, 200 * MILLI);
-            self.add(Trigger::At(at), lasts, FaultKind::Crash(Target::Member(member as u8)));
         }
     }
 

@@ -72,16 +72,10 @@ impl PlanBuilder {
         (settings.invalid_requests, settings.learner_reads) = (true, true);
         (settings.revision_retention, settings.duplicate_downgrades) = (true, true);
         self.settings.backups = rng.named("backups").happens(self.density.scale_harmless(BACKUPS));
-        // The old release exits at a cluster version entry or a v2 entry.
-        if self.settings.old_release_member == 0
-            && rng.named("versions").happens(self.density.scale_harmless(VERSIONS))
-        {
+        if rng.named("versions").happens(self.density.scale_harmless(VERSIONS)) {
             self.settings.downgrade_interval = (300 + rng.named("downgrades").below(1500)) * MILLI;
         }
-        if self.settings.old_release_member == 0 {
-            self.settings.v2_requests =
-                rng.named("v2").happens(self.density.scale_harmless(V2_KEYS));
-        }
+        self.settings.v2_requests = rng.named("v2").happens(self.density.scale_harmless(V2_KEYS));
     }
 }
 

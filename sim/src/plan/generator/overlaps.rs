@@ -68,10 +68,8 @@ fn prolong_activities(settings: &mut Settings, rng: KeyedRng) {
 
 /// Partitions a member until it needs a snapshot. Returns when the partition ends.
 pub(super) fn force_snapshot(plan: &mut Plan, at: Micros, rng: KeyedRng) -> Micros {
-    let Settings { members, old_release_member, old_release_count, .. } = plan.settings;
-    let may_lose_backend = old_release_member + old_release_count == 0
-        && plan.settings.spare_machines == 0
-        && !plan.settings.bootstrap;
+    let Settings { members, .. } = plan.settings;
+    let may_lose_backend = plan.settings.spare_machines == 0 && !plan.settings.bootstrap;
     let number = 1 + rng.named("member").below(members) as u8;
     let (member, away) = (Target::Member(number), millis(rng, "away", 600, 1200));
     let on = |moment, after| Trigger::Nth { who: Who::Member(number), moment, nth: 1, after };

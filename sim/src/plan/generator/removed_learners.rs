@@ -34,10 +34,7 @@ impl PlanBuilder {
         }
         self.settings.spare_machines += count as u64;
         self.settings.max_applying_entries = 1;
-        // The old release exits at a cluster version entry.
-        if self.settings.old_release_member + self.settings.old_release_count == 0
-            && rng.named("versions").happens(MIXED_RELEASES_PPM)
-        {
+        if rng.named("versions").happens(MIXED_RELEASES_PPM) {
             self.settings.downgrade_interval = SECOND;
         }
         for machine in first + 1..=first + count {

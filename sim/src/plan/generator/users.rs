@@ -5,8 +5,6 @@
 //!   other clients   their usual requests; they also reauthenticate occasionally, and send
 //!                   requests that only some of them are permitted
 //! ```
-//! In some plans one member runs the old release until it is first killed. That release has no
-//! authentication, so no user can be created before then.
 //!
 //! `Give` and `Take` grant and revoke a role, `Allow` and `Forbid` grant and revoke a permission,
 //! and `Check` enables or disables auth.
@@ -17,15 +15,12 @@ use super::PlanBuilder;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::{
-    Access, Aspect, Compare, Delete, FaultKind, Keys, Lease, Name, Op, Operand, Put, PutLease,
-    Relation, Request, RevisionRef, Stream, Target, Trigger, Txn, TxnOp, UserChange as Change,
-    Watch,
+    Access, Aspect, Compare, Delete, Keys, Lease, Name, Op, Operand, Put, PutLease, Relation,
+    Request, RevisionRef, Stream, Txn, TxnOp, UserChange as Change, Watch,
 };
 
 /// How many plans in a million have users.
 const SHARE_PPM: u32 = 120_000;
-/// How many of those per million have a member at the old release.
-const OLD_RELEASE_PPM: u32 = 250_000;
 /// The initial permissions of the roles, starting with `r0`. The last has a gap between its keys.
 const ROLES: [(Access, &[Keys]); 4] = [
     (Access::Both, &[Keys::From(0)]),
@@ -63,17 +58,7 @@ impl PlanBuilder {
             (true, true, true);
         let random = Random::new(rng.named("changes").number());
         let mut changes = Administrator { random, users, steps: Vec::new() };
-        if self.settings.members > 1 && rng.named("former").happens(OLD_RELEASE_PPM) {
-            let old_member = 1 + rng.named("which").below(self.settings.members);
-            self.settings.old_release_member = old_member;
-            let killed = Trigger::At(400 * MILLI);
-            self.add(killed, 100 * MILLI, FaultKind::Crash(Target::Member(old_member as u8)));
-            // The first attempt is rejected, because that member still runs the old release.
-            changes.set_up(MILLI);
-            changes.set_up(900 * MILLI);
-        } else {
-            changes.set_up(MILLI);
-        }
+        changes.set_up(MILLI);
         let mut left = self.settings.duration;
         while let Some(rest) = left.checked_sub(200 * MILLI) {
             let pause = changes.random.below(300) * MILLI;

@@ -82,10 +82,6 @@ settings! {
         bootstrap: bool = false, Switch;
         /// Members publish their name and client URLs after each start.
         publish_attributes: bool = true, Switch;
-        /// Member that runs the previous release until it restarts; 0 for none.
-        old_release_member: u64 = 0, Number(0..=9);
-        /// The last N initial members run the previous release until they restart.
-        old_release_count: u64 = 0, Number(0..=7);
         /// Members report their feature levels, and the leader raises the cluster's.
         feature_levels: bool = true, Switch;
         /// The last N machines, including spare ones, support only feature level 0 until they

@@ -21,8 +21,8 @@ use crate::base::trace::{Reader, Trace};
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
 
-/// When a silent connection closes. This stands in for the link's heartbeats, and is later than
-/// their 3 s so that the timeout of a probe is exercised too.
+/// When the kernel closes a silent connection. That is later than the 3 s after which heartbeats
+/// and probes time out, so that both timeouts are exercised.
 const MAX_SILENCE: Micros = 400 * TICK;
 
 pub(super) type Check = Result<(), Violation>;
@@ -41,8 +41,6 @@ pub(super) struct Cluster {
     /// The number of connections so far.
     pub accepted: u64,
     pub now: Micros,
-    pub probes: bool,
-    pub old_handshake: bool,
     trace: Trace,
 }
 
@@ -56,8 +54,6 @@ impl Cluster {
             stalled: None,
             accepted: 0,
             now: 0,
-            probes: !plan.no_probe && !plan.old_handshake,
-            old_handshake: plan.old_handshake,
             trace: Trace::new(reader),
         }
     }
@@ -153,18 +149,12 @@ impl Cluster {
 
     fn join_request(&mut self, at: usize, peer: NodeId) -> Option<JoinReply> {
         let to = self.address_of(at, peer)?;
-        let probes = self.probes;
         let (ours, theirs) = self.pair(at, to)?;
         if theirs.identity != (Identity { member: peer, ..ours.identity }) {
             return None;
         }
         let (from, term) = (ours.admission.introduce(), theirs.consensus.view().term);
-        if probes {
-            theirs
-                .admission
-                .screen_join_request(&from, &theirs.store, &mut theirs.processes)
-                .ok()?;
-        }
+        theirs.admission.screen_join_request(&from, &theirs.store, &mut theirs.processes).ok()?;
         let reply = theirs.admission.on_join_request(&from, &theirs.store, term);
         let is_valid = matches!(reply, JoinReply::Refused(_))
             || ours.admission.on_join_response(&theirs.admission.introduce()).is_ok();

@@ -1,13 +1,13 @@
-//! Connections between processes: dialing, handshakes and probes.
+//! Connections between processes: dialing, handshakes, heartbeats and probes.
 //!
 //! A member dials only the peers that it lists, at the times that the core's `Link` chooses. A
 //! connection closes with either process or a partition, but a power cut leaves it open and silent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
-use quorate_core::link::{self, ConnectionId, PROTOCOLS};
+use quorate_core::link::{self, Beat, ConnectionId, TWO_WAY};
 use quorate_core::member::Input;
-use quorate_core::startup::{Deferral, Evidence, HandshakeError, Hello, Start};
+use quorate_core::startup::{Deferral, HandshakeError, Hello, Start};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::version;
 
@@ -23,7 +23,7 @@ pub(super) fn tick(cluster: &mut Cluster, at: usize) {
     let peers: BTreeSet<NodeId> = member.peers.keys().chain(connected).copied().collect();
     for peer in peers {
         poll(cluster, at, peer);
-        dial(cluster, at, peer);
+        tick_link(cluster, at, peer);
     }
 }
 
@@ -48,7 +48,7 @@ fn works(cluster: &Cluster, at: usize, remote: &Remote) -> bool {
     })
 }
 
-/// Exchanges keepalives and probes, and notices closed connections.
+/// Exchanges probes, and notices closed connections.
 fn poll(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
     let open = cluster.machines[at].member()?.connections.iter();
     let open = open.filter(|((to, _), it)| *to == peer && !cluster.silent.contains_key(&it.boot));
@@ -72,34 +72,59 @@ fn poll(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
     Some(())
 }
 
-fn dial(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
+/// Advances the link to `peer`, which dials and sends heartbeats.
+fn tick_link(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
     let url = cluster.address_of(at, peer)?;
-    let member = cluster.machines[at].member_mut()?;
     let to = if cluster.redirected == Some(url) { url + MACHINES } else { url };
-    for output in step_link(member, peer, link::Input::Tick(Ticks(1))) {
-        let link::Output::Dial { attempt, .. } = output else { continue };
-        let input = if handshake(cluster, at, peer, to) {
-            connect(cluster, at, to, attempt);
-            // The first protocol needs no heartbeats. The cluster simulation covers those.
-            link::Input::Dialled(attempt, *PROTOCOLS.start())
-        } else {
-            link::Input::Failed(attempt, String::new())
-        };
-        step_link(cluster.machines[at].member_mut()?, peer, input);
+    let mut inputs = VecDeque::from([link::Input::Tick(Ticks(1))]);
+    while let Some(input) = inputs.pop_front() {
+        for output in step_link(cluster.machines[at].member_mut()?, peer, input) {
+            match output {
+                link::Output::Dial { attempt, .. } => {
+                    inputs.push_back(dial(cluster, at, peer, to, attempt));
+                }
+                link::Output::Beat(id, beat) => {
+                    inputs.extend(send_heartbeat(cluster, at, peer, id, &beat));
+                }
+                link::Output::Close(id) => close(cluster.machines[at].member_mut()?, peer, id),
+                link::Output::Route(_) | link::Output::Tell(_) => {}
+            }
+        }
     }
     Some(())
 }
 
+/// Dials the process on machine `to`, and returns the result for the link.
+fn dial(cluster: &mut Cluster, at: usize, peer: NodeId, to: usize, attempt: u64) -> link::Input {
+    if !handshake(cluster, at, peer, to) {
+        return link::Input::Failed(attempt, String::new());
+    }
+    connect(cluster, at, to, attempt);
+    link::Input::Dialled(attempt, TWO_WAY)
+}
+
+/// Returns the heartbeat with which the other end confirms this one, if the connection works.
+fn send_heartbeat(
+    cluster: &Cluster,
+    at: usize,
+    peer: NodeId,
+    id: ConnectionId,
+    beat: &Beat,
+) -> Option<link::Input> {
+    let remote = cluster.machines[at].member()?.connections.get(&(peer, id))?;
+    let confirmation = Beat { heard: vec![beat.name], ..Beat::default() };
+    works(cluster, at, remote).then_some(link::Input::Beat(id, confirmation))
+}
+
 /// Returns whether both sides accept the connection.
 fn handshake(cluster: &mut Cluster, at: usize, peer: NodeId, to: usize) -> bool {
-    let release = Release { sends_evidence: !cluster.old_handshake, probes: cluster.probes };
     let Some((ours, theirs)) = cluster.pair(at, to) else {
         if let Some(ours) = cluster.machines[at].member_mut() {
             ours.processes.on_dial_failure(peer, 1);
         }
         return false;
     };
-    let outcome = release.exchange(ours, peer, theirs);
+    let outcome = exchange(ours, peer, theirs);
     match outcome {
         Ok(outcome) => cluster.log(format_args!("n{} dials n{}: {outcome:?}", at + 1, to + 1)),
         Err(deferral) => cluster.log(format_args!("n{} dials n{}: {deferral:?}", at + 1, to + 1)),
@@ -109,47 +134,28 @@ fn handshake(cluster: &mut Cluster, at: usize, peer: NodeId, to: usize) -> bool 
     outcome == Ok(Ok(()))
 }
 
-/// The parts of the handshake that the simulated release has.
-struct Release {
-    sends_evidence: bool,
-    probes: bool,
-}
-
 type Outcome = Result<Result<(), HandshakeError>, Deferral>;
 
-impl Release {
-    fn exchange(&self, ours: &mut Member, peer: NodeId, theirs: &mut Member) -> Outcome {
-        let request = self.hello(ours, peer);
-        let outcome = self.receive(theirs, &request);
-        if request.to != theirs.identity {
-            ours.processes.on_dial_failure(peer, 1);
-            return outcome;
-        }
-        ours.processes.on_dial_response(peer, process(theirs));
-        let outcome = outcome.inspect_err(|_| ours.admission.on_deferred())?;
-        if let (false, Err(HandshakeError::PeerStale(reason))) = (self.sends_evidence, outcome) {
-            ours.admission.on_refusal(peer, reason);
-            return Ok(outcome);
-        }
-        let response = self.hello(theirs, ours.identity.member);
-        Ok(self.receive(ours, &response)?.and(outcome))
+fn exchange(ours: &mut Member, peer: NodeId, theirs: &mut Member) -> Outcome {
+    let request = hello(ours, peer);
+    let outcome = receive(theirs, &request);
+    if request.to != theirs.identity {
+        ours.processes.on_dial_failure(peer, 1);
+        return outcome;
     }
+    ours.processes.on_dial_response(peer, process(theirs));
+    let outcome = outcome.inspect_err(|_| ours.admission.on_deferred())?;
+    let response = hello(theirs, ours.identity.member);
+    Ok(receive(ours, &response)?.and(outcome))
+}
 
-    fn hello(&self, member: &Member, peer: NodeId) -> Hello {
-        let hello = member.admission.hello(peer, &member.store, member.processes.connected(peer));
-        if self.sends_evidence {
-            hello
-        } else {
-            Hello::new(hello.to, hello.from, Evidence::default())
-        }
-    }
+fn hello(member: &Member, peer: NodeId) -> Hello {
+    member.admission.hello(peer, &member.store, member.processes.connected(peer))
+}
 
-    fn receive(&self, member: &mut Member, hello: &Hello) -> Outcome {
-        if self.probes {
-            member.admission.screen_hello(hello, &mut member.processes)?;
-        }
-        Ok(member.admission.on_hello(hello, &member.store))
-    }
+fn receive(member: &mut Member, hello: &Hello) -> Outcome {
+    member.admission.screen_hello(hello, &mut member.processes)?;
+    Ok(member.admission.on_hello(hello, &member.store))
 }
 
 fn connect(cluster: &mut Cluster, at: usize, to: usize, attempt: u64) {

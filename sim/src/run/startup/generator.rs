@@ -23,7 +23,7 @@ impl StartupPlan {
         } else {
             (0..STEPS).map(|_| Step::draw(&mut random, &actions)).collect()
         };
-        Self { seed, members, old_handshake: false, no_probe: false, steps }
+        Self { seed, members, steps }
     }
 }
 

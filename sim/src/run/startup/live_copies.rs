@@ -25,13 +25,7 @@ const LONG_TAIL: u64 = 1000;
 
 /// Returns a cluster whose members serve. Nothing is promised about their writes.
 fn bootstrapped(seed: u64, trailing_entries: u64) -> Cluster {
-    let plan = StartupPlan {
-        seed,
-        members: MEMBERS,
-        old_handshake: false,
-        no_probe: false,
-        steps: vec![],
-    };
+    let plan = StartupPlan { seed, members: MEMBERS, steps: vec![] };
     let mut cluster = Cluster::new(&plan, None);
     for machine in &mut cluster.machines[..MEMBERS] {
         (machine.flags, machine.trailing_entries) = (Flags::bootstrap(MEMBERS), trailing_entries);

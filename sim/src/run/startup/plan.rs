@@ -78,10 +78,6 @@ pub struct StartupPlan {
     pub(super) seed: u64,
     /// The number of initial members.
     pub(super) members: usize,
-    /// Whether handshakes lack the evidence, as between members of older releases.
-    pub(super) old_handshake: bool,
-    /// Whether members accept a new process without probing the recorded one, as 0.3.0 does.
-    pub(super) no_probe: bool,
     pub(super) steps: Vec<Step>,
 }
 

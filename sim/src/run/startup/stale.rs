@@ -65,7 +65,7 @@ impl StaleStart {
 /// Restarts a rejected member where no peer can reject it again.
 pub(super) fn check_stays_rejected(cluster: &mut Cluster, at: usize) -> Check {
     let machine = &mut cluster.machines[at];
-    if !matches!(machine.process, Process::Rejected(_)) || cluster.old_handshake {
+    if !matches!(machine.process, Process::Rejected(_)) {
         return Ok(());
     }
     machine.lose_power();

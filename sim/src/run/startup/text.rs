@@ -20,6 +20,9 @@ use crate::plan::words;
 const HEAD: &str = "quorate startup plan 1";
 const PARTITIONED: &str = "partitioned";
 const OVERLAP: &str = "overlap";
+/// The settings that saved plans may still have, and the planted bug that replaces each.
+const REMOVED: [(&str, &str); 2] =
+    [("old-handshake", "sole-voter-ignores-evidence"), ("no-probe", "new-process-is-not-probed")];
 
 words! {
     /// A line that applies to the whole plan.
@@ -28,10 +31,6 @@ words! {
         Seed = "seed",
         /// The number of initial members.
         Members = "members",
-        /// The handshake of 0.2.0.
-        OldHandshake = "old-handshake",
-        /// The handshake of 0.3.0.
-        NoProbe = "no-probe",
     }
 }
 
@@ -48,8 +47,7 @@ impl StartupPlan {
         if lines.next().is_none_or(|(line, _)| line != HEAD) {
             return Err(ParseError(format!("a startup plan begins with the line \"{HEAD}\"")));
         }
-        let mut plan =
-            Self { seed: 0, members: 1, old_handshake: false, no_probe: false, steps: Vec::new() };
+        let mut plan = Self { seed: 0, members: 1, steps: Vec::new() };
         let (mut settings, mut step_lines, mut warnings) =
             (BTreeMap::new(), Vec::new(), Vec::new());
         for (line, at) in lines {
@@ -60,6 +58,9 @@ impl StartupPlan {
                 let earlier: Option<usize> = settings.insert(setting, at);
                 warnings
                     .extend(earlier.map(|it| (it, format!("line {at} overrides `{}`", words[0]))));
+            } else if let Some((_, bug)) = REMOVED.iter().find(|(word, _)| *word == line) {
+                let cause = format!("the setting `{line}` no longer exists; use BUG={bug} instead");
+                warnings.push((at, cause));
             } else {
                 plan.steps.push(Step::parse(&words).map_err(failed)?);
                 step_lines.push(at);
@@ -73,17 +74,12 @@ impl StartupPlan {
     }
 
     fn set(&mut self, setting: Setting, values: &[&str]) -> Result<(), String> {
-        match (setting, values) {
-            (Setting::Seed, [seed]) => self.seed = number(seed)?,
-            (Setting::Members, [count]) => self.members = machines(count)?,
-            (Setting::OldHandshake, []) => self.old_handshake = true,
-            (Setting::NoProbe, []) => self.no_probe = true,
-            (Setting::Seed | Setting::Members, _) => {
-                return Err(format!("expected one number after `{}`", setting.word()));
-            }
-            (Setting::OldHandshake | Setting::NoProbe, _) => {
-                return Err(format!("expected no value after `{}`", setting.word()));
-            }
+        let [value] = values else {
+            return Err(format!("expected one number after `{}`", setting.word()));
+        };
+        match setting {
+            Setting::Seed => self.seed = number(value)?,
+            Setting::Members => self.members = machines(value)?,
         }
         Ok(())
     }
@@ -137,12 +133,6 @@ impl fmt::Display for Step {
 impl fmt::Display for StartupPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{HEAD}\nseed {}\nmembers {}", self.seed, self.members)?;
-        if self.old_handshake {
-            writeln!(f, "old-handshake")?;
-        }
-        if self.no_probe {
-            writeln!(f, "no-probe")?;
-        }
         self.steps.iter().try_for_each(|step| writeln!(f, "{step}"))
     }
 }

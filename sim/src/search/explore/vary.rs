@@ -27,13 +27,10 @@ pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random
     // These hold only for a single fault.
     plan.settings.isolation_check = false;
     plan.settings.diagnosis_check = false;
-    // Members at the old release depend on the crash that upgrades them.
-    if plan.settings.old_release_member + plan.settings.old_release_count == 0 {
-        for _ in 0..random.below(MAX_CHANGES + 1) {
-            match random.below(4) {
-                0 => change_request(&mut plan, random),
-                _ => change_fault(&mut plan, generator, random),
-            }
+    for _ in 0..random.below(MAX_CHANGES + 1) {
+        match random.below(4) {
+            0 => change_request(&mut plan, random),
+            _ => change_fault(&mut plan, generator, random),
         }
     }
     plan.prune();
