@@ -47,7 +47,6 @@ SKIP_CHECKS = $(if $(IGNORE),--ignore '$(IGNORE)')
 READ_PLAN = $(call option,--plan,PLAN)
 SOURCE = $(or $(READ_PLAN),--seed $(SEED)) $(GENERATE) $(SKIP_CHECKS)
 SAVE = $(call option,--out,OUT)
-WRITE_FORMAT = $(if $(FORMAT),--format $(FORMAT))
 
 .PHONY: help
 help:
@@ -94,15 +93,15 @@ sim: SIMULATOR_CONFIG = --config .cargo/unoptimized.toml
 sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name IGNORE=checks PLAN=file HTML=out.html WORLD=name)
 	$(SIMULATE) run $(SOURCE) --engine $(or $(ENGINE),madsim) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(call option,--quiet --html,HTML)
 
-shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name IGNORE=checks OUT=file FORMAT=2|3)
-	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
+shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name IGNORE=checks OUT=file)
+	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(SAVE)
 
 sweep: ## Simulate a range of seeds (SEEDS=1..1000 PLAN=file COUNTERS=1 ENGINE=raw|madsim BUG=name IGNORE=checks RELEASE=1 PGO=1)
 	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(or $(ENGINE),raw) $(GENERATE) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
 	  $(READ_PLAN) $(if $(COUNTERS),--counters)
 
-explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 FORMAT=2|3 RELEASE=1 PGO=1)
-	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) $(GENERATE) \
+explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 RELEASE=1 PGO=1)
+	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(GENERATE) \
 	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
 
 startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file; BUG=name OUT=file)

@@ -74,7 +74,7 @@ if is_selected replay || is_selected edit; then
   EXPECTED=$FAILURE_FOUND measure "The README's replay" "${REPLAY[@]}"
 fi
 if is_selected replay; then
-  measure "The shrink after it" make shrink SEED=29 BUG=commit-older-term FORMAT=3 OUT=small.plan
+  measure "The shrink after it" make shrink SEED=29 BUG=commit-older-term OUT=small.plan
 fi
 if is_selected edit; then
   edit_raft

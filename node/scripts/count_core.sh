@@ -27,36 +27,23 @@ trap 'rm -rf "$DIR"' EXIT
 # and then $3 again and again, if that is anything.
 plan() {
   cat <<PLAN
-quorate plan 2
-seed 1
+quorate plan 4
 members $1
 clients 1
 duration 6s
-calm 1
-only-clients 1
-heartbeat 1s
-election 2s
+require-success on
+client-failover off
+heartbeat-interval 400ms
+election-timeout 2s
 latency 500us
-service 50us
-disk-write 50us
-disk-sync 500us
-segment 65536
-discard 1000
-tail 1000
-part 100000
-store-every 100ms
-store-sync 1s
-sweep 1000
-sweep-pause 10ms
-page 1000
-lease-checkpoint 300s
-watch-queue 100000
-watch-message 100000
-watch-fragment 100000
-watch-fetch 1000
-watch-cohort 1000
-progress 1000s
-patience 5s
+scheduling-delay 50us
+disk-write-latency 50us
+fsync-latency 500us
+wal-segment-bytes 65536
+compaction-batch 1000
+trailing-entries 1000
+backend-batch-interval 100ms
+backend-sync-interval 1s
 op 1 client 0 think 5s move-leader 1
 PLAN
   local number=2 line

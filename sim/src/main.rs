@@ -37,7 +37,6 @@ use std::process::{self, ExitCode};
 use clap::{Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::base::bug::Bug;
-use quorate_sim::plan::text::PlanError;
 use quorate_sim::run::{Engine, engine};
 use quorate_sim::search::bugs;
 
@@ -74,7 +73,7 @@ enum Command {
     Speed(cli::speed::SpeedArgs),
     /// Run startup plans: stale data directories, forced clusters, restores, interrupted startups.
     Startup(cli::startup::StartupArgs),
-    /// Print the plan of a seed, or convert a plan file to another format.
+    /// Print the plan of a seed, or a plan file in the current format.
     Plan(cli::source::PlanArgs),
     /// Print the combined hash of a range of seeds for each engine, to compare builds.
     Hash {
@@ -91,12 +90,6 @@ enum Command {
 
 /// Why a command cannot be run.
 struct CliError(String);
-
-impl From<PlanError> for CliError {
-    fn from(error: PlanError) -> Self {
-        Self(error.to_string())
-    }
-}
 
 /// Whether the command passed, or why it could not run.
 type CliResult = Result<bool, CliError>;

@@ -158,8 +158,7 @@ impl<'a> Grader<'a> {
         let own = format!("{PLANS}/{}-", self.exercise.number);
         plans.sort_by_key(|file| (!file.to_string_lossy().starts_with(&own), file.clone()));
         for seed in 1..=RANDOM_PLANS {
-            let (_, plan) =
-                self.simulate(&["plan", "--format", "3", "--seed", &seed.to_string()])?;
+            let (_, plan) = self.simulate(&["plan", "--seed", &seed.to_string()])?;
             let file = self.output.join(format!("seed-{seed}.plan"));
             // A failure in a small world has no plan to shrink and no timeline.
             fs::write(&file, plan.replace("\nsmall-worlds on\n", "\n"))?;

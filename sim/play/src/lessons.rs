@@ -12,7 +12,7 @@ use crate::milestones::Milestones;
 /// The default plan. Latencies are long enough to watch messages travel, and timeouts are generous.
 /// Members write only the entries of the paper. The last client is an operator.
 pub(crate) const CLUSTER: &str = "\
-quorate plan 3
+quorate plan 4
 duration 600s
 publish-attributes off
 feature-levels off
@@ -222,7 +222,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         name: "snapshots",
         source: "Raft §7",
         file: "core/raft/src/snapshot.rs",
-        plan: "snapshot-count 2\nsnapshot-catchup-entries 0\ncatchup-bytes 1\n\
+        plan: "compaction-batch 2\ntrailing-entries 0\ncatch-up-bytes 1\n\
                backend-sync-interval 100ms\nfault 1 at 100ms for 0s timeout 1",
         start: 2 * SECOND,
         flaw: None,

@@ -20,7 +20,7 @@ mod wasm;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
 use quorate_sim::plan::generator::Generator;
-use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::plan::text::Parsed;
 use quorate_sim::search::bugs::has_planted_bugs;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -76,21 +76,24 @@ impl Playground {
             }
             PageRequest::Open { plan: text, bug, lesson, flawed } => {
                 // Lessons and clicks append lines, which may override settings.
-                let Parsed { plan, format, .. } =
+                let Parsed { plan, warnings, .. } =
                     Parsed::lenient(&text).map_err(|error| error.to_string())?;
                 let lesson = lesson.map(|name| lessons::find(&name)).transpose()?;
                 let goal = lesson.map(|lesson| match &lesson.flaw {
                     Some(flaw) if flawed => flaw.damage,
                     Some(_) | None => lesson.goal,
                 });
-                // Outside the page, format 3 rejects a repeated setting.
-                let saved = if format == Format::V3 { plan.text(format) } else { text };
+                // Outside the page, a repeated setting or a line after the duration is an error.
+                let mut saved = plan.clone();
+                saved.remove_unreached();
                 let settings = &plan.settings;
                 let response = json!({
                     "members": settings.machines(),
                     "founders": settings.members,
                     "clients": settings.clients,
-                    "saved": saved,
+                    "streams": settings.has_peer_streams(),
+                    "saved": saved.to_string(),
+                    "warnings": warnings,
                 });
                 self.0 = Some(Session::new(plan, bug.as_deref().map(find_bug).transpose()?, goal));
                 Ok(response)
@@ -102,7 +105,7 @@ impl Playground {
                 let recorded = || bug?.seed();
                 let seed =
                     seed.or_else(recorded).ok_or("no failing seed is recorded for this bug")?;
-                let plan = Generator::Current.plan(seed, bug).text(Format::V2);
+                let plan = Generator::Current.plan(seed, bug).to_string();
                 Ok(json!({ "seed": seed, "plan": plan }))
             }
             PageRequest::Transcript { text } => Ok(golden::story(&text)),

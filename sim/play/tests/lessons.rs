@@ -141,6 +141,12 @@ fn a_saved_link_in_format_2_still_opens() {
     ] {
         let plan = format!("{cluster} {lines}").replace("; ", "\n");
         let request = json!({"open": {"plan": plan, "lesson": lesson}});
-        assert_eq!(send(&mut Playground::default(), &request)["error"], Value::Null, "{lesson}");
+        let opened = send(&mut Playground::default(), &request);
+        assert_eq!(opened["error"], Value::Null, "{lesson}");
+        assert!(
+            opened["warnings"].to_string().contains("value-cache no longer exists"),
+            "{lesson}"
+        );
+        assert!(opened["saved"].as_str().is_some_and(|it| it.starts_with("quorate plan 4\n")));
     }
 }

@@ -115,7 +115,7 @@ function showFlights() {
 /// The selected message, while it is on its way. A stream cannot lose a single message.
 function droppable() {
   const isOnItsWay = flight => flight.arrives > clock.now + 1 && flight.sent <= clock.now;
-  if (clock.over || !/^network (messages|connections)/m.test(story.plan)) return undefined;
+  if (clock.over || story.streams) return undefined;
   return flights.find(flight => flight.place === selectedSend() && isOnItsWay(flight));
 }
 

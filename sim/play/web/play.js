@@ -38,6 +38,7 @@ async function restart(now) {
     return complain(opened.error);
   }
   Object.assign(story, opened, { verdict: null, explanation: null, plan: planText() });
+  $("warnings").textContent = opened.warnings.join("\n");
   told = nothing();
   [found, checkedOps, flights, clock.over, clock.computed] = [null, 0, [], false, 0];
   await compute(now + AHEAD);
@@ -297,6 +298,8 @@ const usual = (lesson = null) => `${about.cluster}${about.lessons.find(each => e
 
 /// Somebody who opens a plan asks as a further client: those that it has are busy.
 function withOneMoreClient(text) {
+  // A plan omits the default of three clients.
+  if (!/^clients /m.test(text)) return `${text}clients 4\n`;
   return text.replace(/^clients (\d+)$/m, (_, clients) => `clients ${Math.min(Number(clients) + 1, 32)}`);
 }
 
@@ -305,6 +308,7 @@ async function openTranscript(text) {
   run(false);
   await idle();
   plan.clicks = [];
+  $("warnings").textContent = "";
   const recorded = await ask({ transcript: { text } });
   // A transcript does not say when members start.
   const spans = recorded.spans.filter(([, , , , role]) => role !== "down");

@@ -26,11 +26,6 @@ macro_rules! counters {
                     $(Self::$variant => $name,)+
                 }
             }
-
-            /// New counters follow those of format 2.
-            pub(crate) const fn is_in_format2(self) -> bool {
-                self as usize <= Self::CrossChecks as usize
-            }
         }
     };
 }

@@ -53,15 +53,6 @@ impl Trace {
         }
     }
 
-    /// Adds a line, but hashes `hashed` in its place.
-    pub(crate) fn event_hashed_as(&mut self, now: Micros, line: &str, hashed: &str) {
-        self.lines += 1;
-        self.fold(&now.to_le_bytes());
-        self.fold(hashed.as_bytes());
-        line.clone_into(&mut self.line);
-        self.emit(now);
-    }
-
     fn emit(&mut self, now: Micros) {
         if let Some(reader) = &mut self.reader {
             reader(&format!("{:>4}.{:06} {}", now / 1_000_000, now % 1_000_000, self.line));

@@ -5,7 +5,7 @@ use std::fmt;
 use super::time::{Micros, Span};
 
 macro_rules! invariants {
-    ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal $(formerly $old:literal)?,)+) => {
+    ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
         /// What must hold in every run.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Invariant {
@@ -31,17 +31,6 @@ macro_rules! invariants {
                     $(Self::$variant => concat!($($doc),+).trim_ascii(),)+
                 }
             }
-
-            pub(crate) const fn format2_name(self) -> &'static str {
-                match self {
-                    $(Self::$variant => [$($old,)? $name][0],)+
-                }
-            }
-
-            /// New invariants follow those of format 2.
-            pub(crate) const fn is_in_format2(self) -> bool {
-                self as usize <= Self::Liveness as usize
-            }
         }
     };
 }
@@ -61,7 +50,7 @@ invariants! {
     StateMachineSafety = "state-machine safety",
     /// Within a process, the term, commit index and applied index never decrease, and the vote of a
     /// term never changes (§5.1, §5.2).
-    NoRegress = "monotonic Raft state" formerly "no regress",
+    NoRegress = "monotonic Raft state",
     /// Nothing is acknowledged or counted toward a quorum before it is durable, and nothing durable
     /// is lost (§5.3, Figure 2).
     Durability = "nothing acknowledged before it is durable",
@@ -76,17 +65,17 @@ invariants! {
     /// Each operation appears to take effect at one instant between its request and its response.
     Linearizability = "linearizability",
     /// A range returns exactly the key-values that its revision, limit, filters and order select.
-    RangeResults = "range results" formerly "a read finds what it asks for",
+    RangeResults = "range results",
     /// An invalid request is rejected with etcd's error.
-    Rejections = "invalid requests are rejected" formerly "what cannot be is refused",
+    Rejections = "invalid requests are rejected",
     /// A response reflects all writes that completed before its request, and what it reports as
     /// done is done.
-    AccurateResponses = "accurate responses" formerly "an answer holds",
+    AccurateResponses = "accurate responses",
     /// An entry has the effects that its request specifies, atomically, and is rejected only for a
     /// documented reason.
-    EntryEffects = "apply matches the reference model" formerly "an entry does what it asks for",
+    EntryEffects = "apply matches the reference model",
     /// A store that is reloaded from its backend equals the original.
-    Reload = "state survives a reload" formerly "a store is what its rows make",
+    Reload = "state survives a reload",
     /// The first response to a watcher confirms its creation.
     WatchCreated = "watch created",
     /// The watchers of a stream have distinct IDs, and a member never assigns one twice.
@@ -120,77 +109,77 @@ invariants! {
     /// A watcher whose next revision is compacted is canceled with the compact revision.
     WatchCompaction = "watch compaction",
     /// A stream that requires a leader is closed when its member has none, and only then.
-    RequireLeader = "require-leader streams" formerly "a stream ends without a leader",
+    RequireLeader = "require-leader streams",
     /// A lease does not expire before its TTL.
-    LeaseLives = "no early lease expiry" formerly "lease lives for its time",
+    LeaseLives = "no early lease expiry",
     /// A new leader gives each lease its remaining TTL plus an election timeout.
-    LeaseGrace = "lease extension after an election" formerly "a new leader gives leases time",
+    LeaseGrace = "lease extension after an election",
     /// A checkpoint applies only to the lease for which it was written, not to a later one with the
     /// same ID.
-    OwnCheckpoint = "lease checkpoints" formerly "a lease has its own checkpoints",
+    OwnCheckpoint = "lease checkpoints",
     /// An expired or revoked lease cannot be renewed.
-    LeaseStaysDead = "no renewal after expiry" formerly "dead lease is not renewed",
+    LeaseStaysDead = "no renewal after expiry",
     /// A lease that is not renewed expires within a bounded time.
-    LeaseExpires = "lease expiry" formerly "lease ends",
+    LeaseExpires = "lease expiry",
     /// The keys of an expired or revoked lease are deleted.
-    LeaseTakesKeys = "lease expiry deletes its keys" formerly "keys of a dead lease are gone",
+    LeaseTakesKeys = "lease expiry deletes its keys",
     /// The expiry of a lease deletes only the keys attached to it.
-    LeaseSparesKeys = "lease expiry spares other keys" formerly "other keys stay",
+    LeaseSparesKeys = "lease expiry spares other keys",
     /// A lock has one holder, until that client unlocks it or its lease expires.
-    OneHolder = "mutual exclusion" formerly "a lock has one holder",
+    OneHolder = "mutual exclusion",
     /// No client writes under a lock after another client has acquired it.
     Fenced = "fencing",
     /// An observer of an election sees only real leaders, in order.
-    TrueLeader = "election observers" formerly "observers hear who leads",
+    TrueLeader = "election observers",
     /// A canceled lock request leaves no key.
-    NothingLeft = "canceled lock requests" formerly "nothing left of a cancelled wait",
+    NothingLeft = "canceled lock requests",
     /// A member restarts successfully after any crash or power loss.
     MemberMustStart = "a member must start after any crash",
     /// A member's queues stay within their limits, however slowly they are read.
     BoundedMemory = "bounded memory",
     /// A client reads and writes exactly what its permissions at that log index allow.
-    Permissions = "permissions" formerly "rights",
+    Permissions = "permissions",
     /// Automatic compaction keeps the configured history, and removes older history.
     Retention = "retention",
     /// The corruption check finds no difference between correct members.
-    CorruptionCheck = "corruption check" formerly "same keys",
+    CorruptionCheck = "corruption check",
     /// A backup can be restored, and equals its member's state at one instant.
     Backups = "backups",
     /// Successive quorums overlap, and only members that have the log become voters.
-    Membership = "safe membership changes" formerly "members change safely",
+    Membership = "safe membership changes",
     /// A data directory joins only after a quorum has recorded it, and a member bootstraps only
     /// after it has tried all its peers.
-    JoinsByQuorum = "admission by a quorum" formerly "a quorum lets a directory in",
+    JoinsByQuorum = "admission by a quorum",
     /// Members agree on the cluster version and feature level, which rise only when all members
     /// support them. The version decreases only in a downgrade.
-    ClusterVersion = "cluster version and feature level" formerly "version of the cluster",
+    ClusterVersion = "cluster version and feature level",
     /// A leader steps down within two election timeouts of losing contact with its quorum.
-    CheckQuorum = "CheckQuorum" formerly "a leader hears a quorum",
+    CheckQuorum = "CheckQuorum",
     /// A leader steps down if its WAL stalls for three election timeouts, or its store for 3 s
     /// longer.
-    LeaderKeepsUp = "a stalled leader steps down" formerly "a leader keeps up",
+    LeaderKeepsUp = "a stalled leader steps down",
     /// In a healthy cluster, the leader changes only by a leadership transfer.
-    LeaderStays = "leader stability" formerly "a healthy leader stays",
+    LeaderStays = "leader stability",
     /// Without faults, every valid request succeeds.
-    Availability = "availability" formerly "without faults every call succeeds",
+    Availability = "availability",
     /// In a healthy cluster, the target of a leadership transfer becomes the leader.
-    TransferCompletes = "leadership transfer completes" formerly "who is asked to lead does",
+    TransferCompletes = "leadership transfer completes",
     /// A write during a leadership transfer succeeds, or is rejected without effect.
-    TransferKeepsWrites = "leadership transfer loses no write" formerly "a hand-over loses no write",
+    TransferKeepsWrites = "leadership transfer loses no write",
     /// A voter campaigns after an election timeout without its leader. It does so earlier exactly
     /// if all of the leader's peer URLs refuse connections, and then in its turn.
-    ElectionTiming = "election timing" formerly "nobody turns away from a leader",
+    ElectionTiming = "election timing",
     /// Members limit their retries, and a healthy cluster does only the work that requests require.
-    Efficiency = "no unnecessary work" formerly "no work without a reason",
+    Efficiency = "no unnecessary work",
     /// A member that is able to respond does so promptly. Without faults, the median request takes
     /// no longer than its messages and fsyncs.
-    Latency = "request latency" formerly "calls are prompt",
+    Latency = "request latency",
     /// A thread that reports being idle has no work left.
-    NoMissedWakeup = "no missed wakeup" formerly "who rests has nothing to do",
+    NoMissedWakeup = "no missed wakeup",
     /// An idle member holds nothing that only work in progress needs.
-    NoLeak = "no resource leak" formerly "nothing is kept without a reason",
+    NoLeak = "no resource leak",
     /// A component that is simulated alone keeps the guarantee that the verdict names.
-    SmallWorlds = "component guarantee" formerly "a part does what its model says",
+    SmallWorlds = "component guarantee",
     /// No assertion fails, and nothing panics.
     Assertion = "assertion",
     /// Members make progress: after the faults, a leader is elected and every client is served.

@@ -8,7 +8,7 @@ use clap::Args;
 use quorate_sim::report::experiment::{problems, table, write};
 use quorate_sim::search::experiment::Experiment;
 
-use super::source::{IgnoreArg, read_text, show_ignored};
+use super::source::{IgnoreArg, read_text, show_ignored, warn};
 use crate::{CliError, CliResult, file_error, progress, show};
 
 #[derive(Args)]
@@ -39,6 +39,7 @@ pub(crate) fn experiment(args: &ExperimentArgs) -> CliResult {
         return Ok(true);
     }
     let mut experiment: Experiment = text.parse().map_err(|error| file_error(name, &error))?;
+    warn(name, &experiment.warnings());
     if let Some(seeds) = args.seeds.clone() {
         experiment = experiment.with_seeds(seeds).map_err(|error| CliError(error.to_string()))?;
     }

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use quorate_sim::base::bug::Bug;
-use quorate_sim::plan::text::Format;
 use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::search::explore::compare::{Comparison, Cost, Way};
@@ -44,9 +43,6 @@ pub(crate) struct ExploreArgs {
     /// Directory in which to save a failing plan.
     #[arg(long, default_value = FOLDER)]
     folder: PathBuf,
-    /// Format of that plan: 2 or 3 (default: 2, unless the plan needs format 3).
-    #[arg(long)]
-    format: Option<Format>,
     #[command(flatten)]
     generator: GeneratorArg,
     /// Number of parallel runs (default: the number of CPUs).
@@ -75,7 +71,6 @@ pub(crate) fn explore(args: &ExploreArgs) -> CliResult {
     if let Some(count) = args.compare {
         return compare(args, count, seed, threads);
     }
-    args.generator.adapt_to(args.format);
     let mut search = Search::new(seed, args.bug, args.generator.value());
     let bar = runs_bar("{spinner} {elapsed} {pos} runs");
     let (start, time) = (Instant::now(), Duration::from_secs(60 * args.minutes));
@@ -93,10 +88,9 @@ pub(crate) fn explore(args: &ExploreArgs) -> CliResult {
 
 /// Saves a failing plan, and prints its summary.
 fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
-    let format = args.format.unwrap_or(Format::V2);
-    let saved = found.save(&args.folder, args.bug, format);
+    let saved = found.save(&args.folder, args.bug);
     say!("{}", saved.map_err(|error| file_error(&args.folder, &error))?);
-    let origin = Origin::File(found.file(&args.folder, format));
+    let origin = Origin::File(found.file(&args.folder));
     if let Some(summary) = Replay::new(found.plan.clone(), origin, Engine::Raw, args.bug).summary()
     {
         say!("\n{summary}");

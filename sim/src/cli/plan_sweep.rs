@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use indicatif::ProgressBar;
-use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::plan::text::Parsed;
 use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::report::skipped::WarningCounts;
 use quorate_sim::report::summary::Replay;
@@ -24,25 +24,17 @@ pub(crate) struct PlanSweep<'a> {
     file: &'a Path,
     /// The plan stays text, because `workload` expands differently for each seed.
     text: String,
-    format: Format,
     pub ignored: Ignored,
 }
 
 impl<'a> PlanSweep<'a> {
-    /// Fails if the plan is invalid, or cannot be shrunk in the `requested` format.
-    pub(crate) fn read(
-        file: &'a Path,
-        requested: Option<Format>,
-        ignored: Option<Ignored>,
-    ) -> Result<Self, CliError> {
+    /// Fails if the plan is invalid.
+    pub(crate) fn read(file: &'a Path, ignored: Option<Ignored>) -> Result<Self, CliError> {
         let text = read_text(file)?;
-        let Parsed { mut plan, format, warnings, .. } = parse_plan(file, &text)?;
+        let Parsed { mut plan, warnings, .. } = parse_plan(file, &text)?;
         plan.settings.ignore.replace(ignored);
-        if requested == Some(Format::V2) {
-            plan.to_text(Format::V2)?;
-        }
         warn(file, &warnings);
-        Ok(Self { file, text, format, ignored: plan.settings.ignore })
+        Ok(Self { file, text, ignored: plan.settings.ignore })
     }
 
     fn plan(&self, seed: u64) -> Plan {
@@ -72,7 +64,7 @@ impl<'a> PlanSweep<'a> {
         let Failure { seed, engine, violation, .. } = failure;
         say!("seed {seed}, engine {engine}: {violation}");
         let path = self.saved(*seed);
-        let write = |()| fs::write(&path, self.plan(*seed).text(self.format));
+        let write = |()| fs::write(&path, self.plan(*seed).to_string());
         match fs::create_dir_all(DIRECTORY).and_then(write) {
             Ok(()) => say!("  replay: {}", self.replay(failure).command()),
             Err(error) => warn(&path, &[format!("cannot save the plan: {error}")]),
@@ -84,9 +76,9 @@ impl<'a> PlanSweep<'a> {
         Replay::new(self.plan(seed), Origin::File(self.saved(seed)), engine, planted)
     }
 
-    pub(crate) fn shrink(&self, failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
+    pub(crate) fn shrink(&self, failure: &Failure) -> Result<(), CliError> {
         let (plan, origin) = (self.plan(failure.seed), Origin::File(self.saved(failure.seed)));
-        shrink_plan(plan, origin, failure.planted, format, self.format)
+        shrink_plan(plan, origin, failure.planted)
     }
 
     fn saved(&self, seed: u64) -> PathBuf {

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_sim::base::bug::{Bug, bug_variable};
 use quorate_sim::base::trace::Reader;
-use quorate_sim::plan::text::Format;
 use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::report::page::Recorder;
 use quorate_sim::report::skipped::warnings;
@@ -46,7 +45,7 @@ pub(crate) struct RunArgs {
 
 pub(crate) fn run_one(args: &RunArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
-    let (plan, _) = args.source.read(args.planted)?;
+    let plan = args.source.read(args.planted)?;
     if let Some(world) = args.world {
         return Ok(run_world(args, world, plan.settings.seed));
     }
@@ -106,7 +105,7 @@ fn show_world(
 /// Runs the cluster, and returns its outcome and trace.
 fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<(Outcome, Vec<String>), CliError> {
     if !args.quiet {
-        show(&plan.text(Format::V3));
+        show(plan);
     }
     let recorder = Recorder::default();
     let reader = Some(recorder.reader(args.printer()));

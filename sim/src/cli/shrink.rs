@@ -9,7 +9,6 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::base::bug::{Bug, bug_variable};
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::text::Format;
 use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::run::small_worlds::WorldFailure;
@@ -24,10 +23,6 @@ use crate::{CliError, CliResult, check_build, file_error, show};
 pub(crate) struct ShrinkArgs {
     #[command(flatten)]
     source: Source,
-    /// Format of the result: 2 or 3 (default: 2, unless the input is in format 3 or the plan needs
-    /// it). Format 3 lists only the settings that the failure needs.
-    #[arg(long)]
-    format: Option<Format>,
     /// Enable this planted bug (default: the bug that the plan file names, if any).
     #[arg(long)]
     bug: Option<Bug>,
@@ -47,69 +42,47 @@ struct Job {
     plan: Plan,
     origin: Origin,
     bug: Option<Bug>,
-    format: Format,
     budget: Budget,
     out: Option<PathBuf>,
 }
 
 pub(crate) fn shrink_one(args: &ShrinkArgs) -> CliResult {
-    args.source.adapt_to(args.format);
-    let (plan, default) = args.source.read(args.bug)?;
+    let plan = args.source.read(args.bug)?;
     let bug = args.bug.or_else(|| plan.expect.broken.map(|broken| broken.bug));
     check_build(Engine::Raw, bug)?;
     let budget = Budget { runs: args.runs, time: Duration::from_secs(args.seconds) };
-    let format = output_format(&plan, args.format, default)?;
-    Job { plan, origin: args.source.origin(), bug, format, budget, out: args.out.clone() }.run()?;
+    Job { plan, origin: args.source.origin(), bug, budget, out: args.out.clone() }.run()?;
     Ok(true)
 }
 
 /// Shrinks the plan of a failed seed of a sweep.
-pub(crate) fn shrink_failure(failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
-    shrink_plan(failure.plan(), failure.origin(), failure.planted, format, Format::V2)
+pub(crate) fn shrink_failure(failure: &Failure) -> Result<(), CliError> {
+    shrink_plan(failure.plan(), failure.origin(), failure.planted)
 }
 
 /// Shrinks a plan within the default budget.
-pub(crate) fn shrink_plan(
-    plan: Plan,
-    origin: Origin,
-    bug: Option<Bug>,
-    requested: Option<Format>,
-    preferred: Format,
-) -> Result<(), CliError> {
-    let format = output_format(&plan, requested, plan.format(preferred))?;
-    Job { plan, origin, bug, format, budget: Budget::default(), out: None }.run()
-}
-
-fn output_format(
-    plan: &Plan,
-    requested: Option<Format>,
-    default: Format,
-) -> Result<Format, CliError> {
-    match requested {
-        Some(Format::V2) => Ok(plan.to_text(Format::V2).map(|_| Format::V2)?),
-        Some(format) => Ok(format),
-        None => Ok(default),
-    }
+pub(crate) fn shrink_plan(plan: Plan, origin: Origin, bug: Option<Bug>) -> Result<(), CliError> {
+    Job { plan, origin, bug, budget: Budget::default(), out: None }.run()
 }
 
 impl Job {
     fn run(self) -> Result<(), CliError> {
-        let Self { plan, origin, bug, format, budget, out } = self;
-        let shrunk = with_progress(|each| shrink(plan.clone(), bug, format, budget, each));
+        let Self { plan, origin, bug, budget, out } = self;
+        let shrunk = with_progress(|each| shrink(plan.clone(), bug, budget, each));
         let shrunk = shrunk.ok_or_else(|| nothing_to_shrink(&plan, bug))?;
         let end = match shrunk.complete {
             true => "no further reduction found",
             false => "stopped at --seconds or --runs; shrink the result again to continue",
         };
         eprintln!("{} runs in {:.1} s; {end}", shrunk.runs, shrunk.took.as_secs_f64());
-        let text = format_plan(&shrunk, bug, format);
+        let text = format_plan(&shrunk, bug);
         // Even if the file cannot be written, the result is printed.
         let write = |file| fs::write(file, &text).map_err(|error| file_error(file, &error));
         let written = out.as_deref().map_or(Ok(()), write);
         show(&text);
         written?;
         let variables = bug_variable(bug) + &plan.settings.ignore.variable();
-        let save = format!("make shrink {origin}{variables} FORMAT=3 OUT=small.plan");
+        let save = format!("make shrink {origin}{variables} OUT=small.plan");
         let replay =
             Replay::new(shrunk.plan, out.clone().map_or(origin, Origin::File), Engine::Raw, bug);
         let next = if out.is_some() { replay.command() + " HTML=run.html" } else { save };
@@ -138,7 +111,7 @@ fn nothing_to_shrink(plan: &Plan, bug: Option<Bug>) -> CliError {
 }
 
 /// Formats the shrunk plan, preceded by comments that give its seed and its violation.
-fn format_plan(shrunk: &Shrunk, bug: Option<Bug>, format: Format) -> String {
+fn format_plan(shrunk: &Shrunk, bug: Option<Bug>) -> String {
     let seed = shrunk.plan.settings.seed;
     let with = bug.map_or_else(String::new, |bug| format!(" with {bug}"));
     let mut text = format!("# From seed {seed}{with}: {},\n", shrunk.before);
@@ -148,7 +121,7 @@ fn format_plan(shrunk: &Shrunk, bug: Option<Bug>, format: Format) -> String {
     for line in violation.lines() {
         let _ = writeln!(text, "# {line}");
     }
-    text + &shrunk.plan.text(format)
+    text + &shrunk.plan.to_string()
 }
 
 /// Runs `work` with a progress callback that updates a spinner on the terminal.

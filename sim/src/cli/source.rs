@@ -1,19 +1,18 @@
 //! The options that select a plan, and `quorate-sim plan`, which prints it.
 
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use clap::Args;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::plan::generator::Generator;
-use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::plan::text::Parsed;
 use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::search::origin::Origin;
 
 use crate::{CliError, CliResult, file_error, show, text_file};
 
 /// The number of warnings or errors that are printed for one file.
-const MAX_MESSAGES: usize = 10;
+const MAX_MESSAGES: usize = 20;
 
 #[derive(Args)]
 pub(crate) struct Source {
@@ -47,26 +46,14 @@ pub(crate) fn show_ignored(ignored: Ignored) {
 #[derive(Args)]
 pub(crate) struct GeneratorArg {
     /// Plans that seeds generate: current, or 0.5, 0.4 or 0.3 for those of that release
-    /// (default: current, or 0.4 with --format 2).
+    /// (default: current).
     #[arg(long = "generator", value_name = "GENERATOR", value_parser = generator)]
     explicit: Option<Generator>,
-    #[arg(skip)]
-    default: OnceLock<Generator>,
 }
 
 impl GeneratorArg {
     pub(crate) fn value(&self) -> Generator {
-        self.explicit.or(self.default.get().copied()).unwrap_or(Generator::Current)
-    }
-
-    /// Adapts the default to the format that the user has requested.
-    pub(crate) fn adapt_to(&self, format: Option<Format>) {
-        if format == Some(Format::V2) && self.explicit.is_none() {
-            self.default.get_or_init(|| Generator::V0_4);
-            eprintln!(
-                "note: --format 2 selects --generator 0.4, because current plans need format 3"
-            );
-        }
+        self.explicit.unwrap_or(Generator::Current)
     }
 }
 
@@ -74,45 +61,31 @@ impl GeneratorArg {
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     source: Source,
-    /// Plan format: 2 or 3 (default: 2, unless the input is in format 3 or the plan needs it).
-    #[arg(long)]
-    format: Option<Format>,
     /// Print the plan that the seed generates for this planted bug.
     #[arg(long)]
     bug: Option<Bug>,
 }
 
 pub(crate) fn print_plan(args: &PlanArgs) -> CliResult {
-    args.source.adapt_to(args.format);
-    let (plan, default) = args.source.read(args.bug)?;
-    show(&plan.to_text(args.format.unwrap_or(default))?);
+    show(&args.source.read(args.bug)?);
     Ok(true)
 }
 
 impl Source {
-    /// See [`GeneratorArg::adapt_to`].
-    pub(crate) fn adapt_to(&self, format: Option<Format>) {
-        self.generator.adapt_to(format.filter(|_| self.plan.is_none()));
-    }
-
-    /// Returns the plan, and the format in which commands write it by default.
-    pub(crate) fn read(&self, planted: Option<Bug>) -> Result<(Plan, Format), CliError> {
-        let (mut plan, format) = match &self.plan {
-            None => {
-                (self.generator.value().plan(self.seed.unwrap_or_default(), planted), Format::V2)
-            }
+    pub(crate) fn read(&self, planted: Option<Bug>) -> Result<Plan, CliError> {
+        let mut plan = match &self.plan {
+            None => self.generator.value().plan(self.seed.unwrap_or_default(), planted),
             Some(file) => {
-                let Parsed { plan, format, warnings, .. } = read_plan(file)?;
+                let Parsed { plan, warnings, .. } = read_plan(file)?;
                 self.warn(&warnings);
                 if self.seed.is_some() {
                     eprintln!("warning: --seed is ignored; a plan has its own `seed` line");
                 }
-                (plan, format)
+                plan
             }
         };
         plan.settings.ignore.replace(self.ignore.checks);
-        let format = plan.format(format);
-        Ok((plan, format))
+        Ok(plan)
     }
 
     /// Prints warnings about the plan file.

@@ -19,31 +19,24 @@ use crate::{CliError, CliResult, check_build};
 /// Timings and sizes typical of three machines on a local network.
 const SETTINGS: &str = "
 members 3
-heartbeat 100ms
-election 1s
 latency 500us
 jitter 500us
-service 50us
-disk-write 50us
-disk-sync 500us
-segment 65536
-discard 1000
-tail 1000
-part 100000
-store-every 100ms
-store-sync 1s
-sweep 1000
-sweep-pause 10ms
-page 1000
-lease-checkpoint 300s
-watch-queue 100000
-watch-message 100000
-watch-fragment 100000
-watch-fetch 1000
-watch-cohort 1000
-progress 10s
-patience 5s
-moves 1";
+scheduling-delay 50us
+disk-write-latency 50us
+fsync-latency 500us
+wal-segment-bytes 65536
+compaction-batch 1000
+trailing-entries 1000
+snapshot-chunk-bytes 100000
+backend-batch-interval 100ms
+backend-sync-interval 1s
+watch-queue-bytes 100000
+watch-response-bytes 100000
+watch-fragment-bytes 100000
+watchers-per-step 1000
+watch-progress-interval 10s
+small-request-queues on
+background-requests on";
 /// The requests that the clients send, in rotation.
 const REQUESTS: [&str; 5] =
     ["put k1 size 24", "range k1", "put k2 size 100", "range k0..k5", "delete k2"];
@@ -94,7 +87,7 @@ pub(crate) fn speed(args: &SpeedArgs) -> CliResult {
 
 fn benchmark_plan() -> Plan {
     let seconds = CALLS * THINK_TIME_MS / 1000;
-    let mut text = format!("quorate plan 2\nseed 1{SETTINGS}\n");
+    let mut text = format!("quorate plan 4\nseed 1{SETTINGS}\n");
     let _ = writeln!(text, "clients {CLIENTS}\nduration {seconds}s"); // Cannot fail, as below.
     let mut line = |text_of_line: String| {
         let _ = writeln!(text, "{text_of_line}");

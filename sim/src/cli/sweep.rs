@@ -8,7 +8,6 @@ use clap::Args;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::SECOND;
 use quorate_sim::plan::generator::Generator;
-use quorate_sim::plan::text::Format;
 use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::search::sweep::{Sweep, Tally};
@@ -36,9 +35,6 @@ pub(crate) struct SweepArgs {
     /// Shrink the plan of the first seed whose cluster fails.
     #[arg(long)]
     shrink: bool,
-    /// Format of the shrunk plan: 2 or 3 (default: 2, unless the plan needs format 3).
-    #[arg(long, requires = "shrink")]
-    format: Option<Format>,
     /// Print the counters even on a terminal, or if a seed fails.
     #[arg(long)]
     counters: bool,
@@ -58,10 +54,9 @@ pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
-    args.generator.adapt_to(args.format.filter(|_| args.plan.is_none()));
     sweep.generator = args.generator.value();
     sweep.threads = args.threads.unwrap_or(sweep.threads);
-    let read = |file| PlanSweep::read(file, args.format, args.ignore.checks);
+    let read = |file| PlanSweep::read(file, args.ignore.checks);
     let file = args.plan.as_deref().map(read).transpose()?;
     sweep.ignored = file.as_ref().map_or(args.ignore.checks.unwrap_or_default(), |it| it.ignored);
     let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
@@ -88,8 +83,8 @@ pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
         match tally.failures.iter().find(|failure| failure.violation.is_shrinkable()) {
             Some(first) => {
                 match &file {
-                    Some(file) => file.shrink(first, args.format)?,
-                    None => shrink_failure(first, args.format)?,
+                    Some(file) => file.shrink(first)?,
+                    None => shrink_failure(first)?,
                 }
                 return Ok(false);
             }

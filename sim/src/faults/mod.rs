@@ -21,7 +21,6 @@ use crate::cluster::timeline::Phase;
 use crate::cluster::{
     Cluster, Name, consensus, feature_levels, lifecycle, links, process, wal_writer,
 };
-use crate::plan::text::format2;
 use crate::plan::{Fault, FaultKind, InFlight, Moment, Plan, Role, Target, Trigger, Who};
 
 impl Injector for Faults {
@@ -124,9 +123,7 @@ impl Faults {
         if matches!(fault.what, FaultKind::CutRoles(..)) && links.is_empty() {
             targets.clear();
         }
-        let line = format!("begin {written}{}", Targets(&targets));
-        // The hash of a stored plan does not depend on the keywords that format 3 renamed.
-        cluster.out.trace.event_hashed_as(cluster.now, &line, &format2::old_keywords(&line));
+        cluster.out.trace.event(cluster.now, format_args!("begin {written}{}", Targets(&targets)));
         let mut active = Active { index, targets: Vec::new(), links };
         active.targets.extend(targets.iter().map(|member| (*member, cluster.hosts[*member].boots)));
         self.effects.begin(cluster, &active);

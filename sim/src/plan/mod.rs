@@ -1,7 +1,7 @@
 //! A plan is everything that decides a run, as text that a person can read and edit.
 //!
 //! ```text
-//!   quorate plan 3
+//!   quorate plan 4
 //!   members 5
 //!   duration 30s
 //!   workload 200
@@ -16,6 +16,7 @@ pub mod generator;
 pub(crate) mod lasting_fault;
 pub mod text;
 mod types;
+pub(crate) mod upgrade;
 pub(crate) mod validation;
 
 pub use self::types::*;

@@ -44,7 +44,7 @@ pub(crate) struct Problem {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Severity {
-    /// The plan cannot run at all, so every format rejects it.
+    /// The plan cannot run at all.
     Fatal,
     /// The line comes after the plan's duration. The run is the same without it.
     Unreached,
@@ -106,6 +106,15 @@ pub(crate) fn problems(plan: &Plan) -> Vec<Problem> {
 }
 
 impl Plan {
+    /// Removes the faults and operations that come after the plan's duration.
+    pub fn remove_unreached(&mut self) {
+        for problem in problems(self).iter().rev() {
+            if problem.severity == Severity::Unreached {
+                self.remove(problem.line);
+            }
+        }
+    }
+
     /// Removes the faults, links and operations that the settings leave without effect.
     pub(crate) fn prune(&mut self) {
         let settings = &self.settings;
@@ -133,12 +142,16 @@ impl Plan {
             }
         }
         for problem in problems(self).iter().rev() {
-            match problem.line {
-                Line::Latency(index) => drop(self.latencies.remove(index)),
-                Line::Fault(index) => drop(self.faults.remove(index)),
-                Line::Op(index) => drop(self.ops.remove(index)),
-                Line::Setting(_) => {}
-            }
+            self.remove(problem.line);
+        }
+    }
+
+    fn remove(&mut self, line: Line) {
+        match line {
+            Line::Latency(index) => drop(self.latencies.remove(index)),
+            Line::Fault(index) => drop(self.faults.remove(index)),
+            Line::Op(index) => drop(self.ops.remove(index)),
+            Line::Setting(_) => {}
         }
     }
 }

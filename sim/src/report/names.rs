@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn sessions_and_watches_get_the_names_of_the_plan() {
-        let plan = "quorate plan 3\nmembers 1\nclients 3\nlock-clients 2\n".parse().unwrap();
+        let plan = "quorate plan 4\nmembers 1\nclients 3\nlock-clients 2\n".parse().unwrap();
         for (text, expected) in [
             ("client 800002: put", "lock client 1: put"),
             ("unknown watch 9223372036854775807", "unknown watch 9223372036854775807"),

@@ -10,7 +10,6 @@ use crate::base::time::Micros;
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::Plan;
-use crate::plan::text::Format;
 use crate::run::Outcome;
 
 /// Keys and values are truncated to this many characters.
@@ -55,7 +54,7 @@ impl Recorder {
         }
         let about = json!({
             "origin": origin,
-            "plan": plan.text(Format::V3),
+            "plan": plan.to_string(),
             "members": plan.settings.machines(),
             "clients": plan.settings.clients,
             "end": outcome.simulated,

@@ -133,7 +133,7 @@ impl Replay {
         if is_shrunk || (*engine != Engine::Raw && passes_on_raw()) {
             format!("{} HTML=run.html", self.command())
         } else {
-            format!("make shrink {origin}{} FORMAT=3 OUT=small.plan", self.variables())
+            format!("make shrink {origin}{} OUT=small.plan", self.variables())
         }
     }
 }

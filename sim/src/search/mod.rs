@@ -18,14 +18,13 @@ use self::explore::{FOLDER, Finding};
 use crate::base::bug::Bug;
 use crate::base::watchdog::{Guard, watch};
 use crate::plan::Plan;
-use crate::plan::text::Format;
 
 /// Watches the run of a plan that no seed generates. If it hangs, the plan is saved to a file.
 fn watch_plan(plan: &Plan, planted: Option<Bug>) -> Guard {
     let plan = plan.clone();
     watch(move |violation| {
         let found = Finding { plan: plan.clone(), violation };
-        let saved = found.save(Path::new(FOLDER), planted, Format::V2);
+        let saved = found.save(Path::new(FOLDER), planted);
         saved.unwrap_or_else(|error| format!("{plan}\n{}\n{FOLDER}: {error}", found.violation))
     })
 }

@@ -21,7 +21,7 @@ impl Trace {
     }
 
     fn without_defaults(lines: &str) -> Self {
-        let text = format!("quorate plan 3; client-failover off; {lines}").replace(';', "\n");
+        let text = format!("quorate plan 4; client-failover off; {lines}").replace(';', "\n");
         let (sender, replay) = mpsc::channel();
         let reader = Box::new(move |line: &str| sender.send(line.to_owned()).unwrap());
         let outcome = simulate(text.parse().unwrap(), Engine::Raw, None, Some(reader));
@@ -47,7 +47,7 @@ fn a_full_leader_transfers_leadership_and_pauses_without_an_alarm() {
 #[test]
 fn a_paused_member_rejects_snapshots_until_space_returns() {
     let run = Trace::of(
-        "snapshot-count 10; snapshot-catchup-entries 10; max-inflight-appends 4; \
+        "compaction-batch 10; trailing-entries 10; max-inflight-appends 4; \
          fault at 4s for 12s low-disk-space 2",
     );
     let (rejected, installed) = (run.count("SnapshotRejected"), run.count("n2 installed "));

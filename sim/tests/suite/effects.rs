@@ -16,7 +16,10 @@ const WRITES: &str = "op client 0 think 3s put k1\nrepeat 9 op client 0 put k1 s
 const SPARE: &str = "spare-machines 1";
 
 fn warning(fault: &str, others: &str) -> String {
-    let text = format!("quorate plan 3\n{SETTINGS}fault at 3s for {fault}\n{others}");
+    // A stream neither duplicates nor reorders messages.
+    let needs_messages = ["duplicate ", "reorder ", "drop "].iter().any(|it| fault.contains(it));
+    let network = if needs_messages { "network connections\n" } else { "" };
+    let text = format!("quorate plan 4\n{SETTINGS}{network}fault at 3s for {fault}\n{others}");
     let plan: Plan = text.parse().unwrap();
     let outcome = simulate(plan.clone(), Engine::Raw, None, None);
     assert_eq!(outcome.verdict, Ok(()), "{fault}");
@@ -37,7 +40,7 @@ fn the_circumstances_decide_whether_a_fault_has_an_effect() {
         ("failing-disk 1", "", "neither synced", WRITES),
         ("full-disk 1", "", "no WAL segment", WRITES),
         ("undialable 1", "", "no peer dialed", "fault at 3s for 0.1s crash 2"),
-        ("cut lands follower1>follower2", "peer-connections off\nfast-failover off", "nothing", ""),
+        ("cut lands follower1>follower2", "network messages\nfast-failover off", "nothing", ""),
         ("wipe 1,old-copy 1,lose-backend 1,corrupt 1 wal", wiped, "could not recover", ""),
         ("members 4 promote,members 4 update,members 4 remove", SPARE, "rejected", added),
         ("members 4 add-learner", added, "already", SPARE),
@@ -80,10 +83,10 @@ fn run(name: &str, text: &str) -> (i32, String, String) {
 #[test]
 fn sweeps_and_experiments_count_the_runs_without_effect() {
     let lines = format!("{SETTINGS}fault at 3s for 1s loss all 10\nfault at 3s for 1s loss 1 90%");
-    let plan = file("rates.plan", format!("quorate plan 3\n{lines}").as_bytes());
+    let plan = file("rates.plan", format!("quorate plan 4\n{lines}").as_bytes());
     for (code, _, warnings) in [
         simulator(&["sweep", "--seeds=1..4", "--plan", &plan]),
-        run("rates.experiment", &format!("quorate experiment 1\nseeds 1..4\n{lines}")),
+        run("rates.experiment", &format!("quorate experiment 2\nseeds 1..4\n{lines}")),
     ] {
         assert_eq!((code, warnings.lines().count()), (0, 1), "{warnings}");
         assert!(warnings.contains("in 3 of 3 runs, no effect") && warnings.ends_with("all 10\n"));

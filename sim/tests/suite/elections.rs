@@ -1,6 +1,6 @@
 //! Generated plans also pass with election settings that the server does not use.
 
-use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::plan::text::Parsed;
 use quorate_sim::plan::{AvailabilityCheck, Plan};
 use quorate_sim::run::{Engine, simulate, simulate_cluster};
 
@@ -18,7 +18,7 @@ fn generated_plans_pass_with_other_election_settings() {
             (settings.catchup_check, settings.slow_link_check) = (false, false);
             (settings.diagnosis_check, settings.fair_share_check) = (false, false);
         }
-        plan.to_text(Format::V3).unwrap();
+        plan.to_string().parse::<Plan>().unwrap();
         let verdict = simulate_cluster(plan, Engine::Raw, None, None).verdict;
         failures.extend(verdict.err().map(|violation| format!("seed {seed}: {violation}")));
     }

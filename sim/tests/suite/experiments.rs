@@ -10,7 +10,7 @@ use quorate_sim::report::experiment::{problems, table, write};
 use quorate_sim::search::experiment::{Experiment, Results, Run};
 
 fn parse(lines: &str) -> Result<Experiment, String> {
-    format!("quorate experiment 1\n{lines}").parse::<Experiment>().map_err(|it| it.to_string())
+    format!("quorate experiment 2\n{lines}").parse::<Experiment>().map_err(|it| it.to_string())
 }
 
 fn run(lines: &str) -> Results {
@@ -138,8 +138,8 @@ fn invariants_hold_with_learners_and_without_check_quorum() {
         "check-quorum off\nop client 0 think 2s grant l1 ttl 60\nvary $client 0 1 2\n\
          op client $client think 4s keep-alive l1\nfault at 3s for 7s isolate leader",
         "spare-machines 1\navailability-check transfer\nfault at 3s for 2s members 4 add-learner",
-        "members 2\nspare-machines 1\ncatchup-check on\nsnapshot-count 5\n\
-         snapshot-catchup-entries 2\nfault at 3s for 2s members 3 add-learner",
+        "members 2\nspare-machines 1\ncatchup-check on\ncompaction-batch 5\n\
+         trailing-entries 2\nfault at 3s for 2s members 3 add-learner",
     ] {
         assert_eq!(problems(&run(&format!("seeds 1..4\n{lines}")), ""), [""; 0]);
     }

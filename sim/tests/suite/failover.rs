@@ -5,16 +5,15 @@ use std::sync::mpsc;
 use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
 
-const SETTINGS: &str = "duration 8s; heartbeat 100ms; election 1s; latency 500us; jitter 1ms; \
-    service 50us; disk-write 100us; disk-sync 1ms; segment 65536; discard 1000; tail 1000; \
-    part 1000; store-every 50ms; store-sync 500ms; page 100; lease-checkpoint 300s; \
-    progress 1s; clients 1; patience 2s; connections 2";
+const SETTINGS: &str = "duration 8s; latency 500us; jitter 1ms; scheduling-delay 50us; \
+    wal-segment-bytes 65536; backend-batch-interval 50ms; backend-sync-interval 500ms; clients 1; \
+    client-timeout 2s; rejecting-firewalls on; background-requests on";
 const FAULT_SECOND: f64 = 5.0;
 
 /// Returns the simulated seconds from a fault to the next election, if there is one.
 fn pause(seed: u64, members: u64, fault: &str) -> Option<f64> {
     let text = format!(
-        "quorate plan 2; seed {seed}; members {members}; {SETTINGS}; \
+        "quorate plan 4; seed {seed}; members {members}; {SETTINGS}; \
          fault 1 at {FAULT_SECOND}s for 3s {fault}"
     );
     let plan: Plan = text.replace(';', "\n").parse().unwrap();
@@ -56,7 +55,7 @@ fn one_rejected_link_causes_no_election() {
 
 /// Runs the lines of a plan, which must pass, and returns its trace.
 fn trace(lines: &str) -> String {
-    let plan: Plan = format!("quorate plan 3; {lines}").replace(';', "\n").parse().unwrap();
+    let plan: Plan = format!("quorate plan 4; {lines}").replace(';', "\n").parse().unwrap();
     let (sender, trace) = mpsc::channel();
     let reader = Box::new(move |line: &str| sender.send(format!("{line}\n")).unwrap());
     assert_eq!(simulate(plan, Engine::Raw, None, Some(reader)).verdict, Ok(()), "{lines}");
@@ -76,10 +75,10 @@ fn a_learner_finds_all_urls_of_the_leader_dead_but_does_not_campaign() {
 
 #[test]
 fn every_backend_that_can_be_replaced_can_be_lost() {
-    let truncated = "snapshot-count 1; snapshot-catchup-entries 0";
+    let truncated = "compaction-batch 1; trailing-entries 0";
     for (members, wal, lost) in [(1, "", 1), (3, "", 3), (1, truncated, 0), (3, truncated, 2)] {
         let trace =
-            trace(&format!("members {members}; {wal}; fault 1 at 9s for 1s lose-store all"));
+            trace(&format!("members {members}; {wal}; fault 1 at 9s for 1s lose-backend all"));
         assert_eq!(trace.matches("has lost its").count(), lost, "{members} members; {wal}");
     }
 }

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use quorate_fuzz::fuzz::Fuzz;
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::text::Format;
 use quorate_sim::run::startup::StartupPlan;
 use quorate_sim::search::experiment::Experiment;
 
@@ -49,7 +48,7 @@ fn fuzz_plans() {
     let seeds = stored().into_iter().chain((1..20).map(|seed| Plan::draw(seed).to_string()));
     Fuzz::new("plans").seeds(seeds).words(WORDS).memory(1000).tried(5000).run(|text| {
         match String::from_utf8_lossy(text).parse::<Plan>() {
-            Ok(plan) => assert_eq!(plan.text(Format::V2).parse(), Ok(plan)),
+            Ok(plan) => assert_eq!(plan.to_string().parse(), Ok(plan)),
             Err(error) => assert!(!error.to_string().is_empty()),
         }
     });

@@ -1,10 +1,7 @@
 //! Earlier generators keep their plans, and a drawn window lets a follower catch up.
 
-use std::process::Command;
-
 use quorate_sim::base::time::MILLI;
 use quorate_sim::plan::generator::{Generator, min_window};
-use quorate_sim::plan::text::Format;
 use quorate_sim::run::{Engine, simulate};
 
 /// The hashes are those of `plan --format 3` in releases 0.4.0 and 0.5.0.
@@ -19,29 +16,10 @@ fn earlier_generators_draw_the_plans_of_their_releases() {
         (Generator::V0_5, None, 0x927c_e1e0_3e87_8e6a),
         (Generator::V0_5, old_bug, 0x7af6_ed44_75ae_6c90),
     ] {
-        let texts = (1..=200).flat_map(|seed| generator.plan(seed, bug).to_text(Format::V3));
+        let texts = (1..=200).map(|seed| generator.plan(seed, bug).to_string());
         let bytes = texts.flat_map(String::into_bytes).map(u64::from);
         let hash = bytes.fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte));
         assert_eq!(hash, expected, "{generator:?} with {bug:?}");
-    }
-}
-
-#[test]
-fn format_2_selects_generator_0_4_unless_one_is_named() {
-    let fits = |seed: &u64| Generator::V0_4.plan(*seed, None).to_text(Format::V2).is_ok();
-    let seed = (1..).find(fits).unwrap();
-    for (flags, generator, has_note) in [
-        ("", Generator::Current, false),
-        ("--format 2", Generator::V0_4, true),
-        ("--generator 0.4", Generator::V0_4, false),
-        ("--format 2 --generator 0.3", Generator::Format2, false),
-    ] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-sim"));
-        command.args(format!("plan --seed {seed} {flags}").split_whitespace());
-        let output = command.output().unwrap();
-        let [plan, note] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
-        assert_eq!(plan, generator.plan(seed, None).text(Format::V2), "{flags}");
-        assert_eq!(note.contains("--generator 0.4"), has_note, "{flags}: {note}");
     }
 }
 

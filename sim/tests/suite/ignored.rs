@@ -1,7 +1,6 @@
 //! `--ignore` on correct code. `manual.rs` tests it with planted bugs.
 
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::text::Format;
 
 use crate::summaries::{file, simulator};
 
@@ -31,7 +30,7 @@ fn other_checks_cannot_be_ignored() {
 #[test]
 fn a_replay_keeps_the_flag_that_lifts_a_line_of_the_plan() {
     let unfenced = include_str!("../../../traces/seen/a_lock_without_fencing.plan");
-    let unfenced = unfenced.parse::<Plan>().unwrap().text(Format::V3);
+    let unfenced = unfenced.parse::<Plan>().unwrap().to_string();
     let plan = file("lifted.plan", format!("{unfenced}ignore commit-rule\n").as_bytes());
     let (code, text, _) = simulator(&["run", "--quiet", "--plan", &plan, "--ignore", "none"]);
     assert!(code == 1 && text.ends_with("IGNORE=none HTML=run.html\n"), "{text}");
@@ -39,7 +38,7 @@ fn a_replay_keeps_the_flag_that_lifts_a_line_of_the_plan() {
 
 #[test]
 fn an_experiment_saves_it_in_its_plans() {
-    let experiment = file("ignored.experiment", b"quorate experiment 1\nseeds 1..2\nduration 2s\n");
+    let experiment = file("ignored.experiment", b"quorate experiment 2\nseeds 1..2\nduration 2s\n");
     let out = format!("{}/ignored", env!("CARGO_TARGET_TMPDIR"));
     let (code, text, _) =
         simulator(&["experiment", &experiment, "--out", &out, "--ignore", "commit-rule"]);

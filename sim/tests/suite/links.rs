@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::text::Format;
 use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::shrink::{Budget, shrink_while};
 
 fn plan(lines: &str) -> Plan {
-    format!("quorate plan 3\nwal-segment-bytes 65536\n{lines}").parse().unwrap()
+    format!("quorate plan 4\nwal-segment-bytes 65536\n{lines}").parse().unwrap()
 }
 
 #[test]
@@ -20,7 +19,7 @@ fn lists_and_both_directions_stand_for_single_links() {
         ("fault at 1s for 1s cut lands 1>leader,follower2", " 1>leader 1>follower2\n"),
         ("fault at 1s for 1s cut drops followers<>followers", "drops followers>followers\n"),
     ] {
-        let text = plan(short).to_text(Format::V3).unwrap();
+        let text = plan(short).to_string();
         assert!(text.ends_with(long), "{text}");
         assert_eq!(text.parse(), Ok(plan(short)));
     }
@@ -46,21 +45,12 @@ fn invalid_lines_name_their_cause() {
         ("max-election-timeout 8s\navailability-check transfer", "within 4s"),
         ("link-latency 200ms 1<>2\navailability-check transfer", "four round trips"),
         (
-            "link-latency 200ms 1<>2\ncatchup-check on\nsnapshot-count 5\nsnapshot-catchup-entries 2",
+            "link-latency 200ms 1<>2\ncatchup-check on\ncompaction-batch 5\ntrailing-entries 2",
             "at most 200ms",
         ),
     ] {
-        let error = format!("quorate plan 3\n{lines}").parse::<Plan>().expect_err(lines);
+        let error = format!("quorate plan 4\n{lines}").parse::<Plan>().expect_err(lines);
         assert!(error.to_string().contains(reason), "{error}");
-    }
-}
-
-#[test]
-fn format_2_rejects_what_it_cannot_express() {
-    let old: Plan = "quorate plan 2".parse().unwrap();
-    for line in ["link-latency 5ms 1>2", "fault at 1s for 1s cut drops 1>leader", "pre-vote off"] {
-        let new: Plan = format!("{old}{line}").parse().unwrap();
-        assert!(new.to_text(Format::V2).is_err(), "{line}");
     }
 }
 
@@ -97,8 +87,7 @@ fn shrinking_removes_needless_latencies_and_links() {
         (outcome.counters.get(Counter::Partitions) > 0).then_some(outcome)
     };
     let budget = Budget { runs: 200, time: Duration::MAX };
-    let (shrunk, _) =
-        shrink_while(plan, Format::V3, budget, &mut partitions, &mut |_, _| {}).unwrap();
-    let text = shrunk.plan.to_text(Format::V3).unwrap();
+    let (shrunk, _) = shrink_while(plan, budget, &mut partitions, &mut |_, _| {}).unwrap();
+    let text = shrunk.plan.to_string();
     assert!(text.matches('>').count() == 1 && !text.contains("pre-vote"), "{text}");
 }

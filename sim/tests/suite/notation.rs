@@ -1,32 +1,30 @@
 //! Percentages, fractional durations, and followers as targets.
 
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::text::Format;
 use quorate_sim::report::page::Recorder;
 use quorate_sim::run::{Engine, simulate};
 
-fn parse(format: u8, lines: &str) -> Result<Plan, String> {
-    format!("quorate plan {format}\n{lines}").parse::<Plan>().map_err(|error| error.to_string())
+fn parse(lines: &str) -> Result<Plan, String> {
+    format!("quorate plan 4\n{lines}").parse::<Plan>().map_err(|error| error.to_string())
 }
 
 #[test]
-fn only_format_3_has_percentages_fractions_minutes_and_followers() {
+fn percentages_fractions_minutes_and_followers_read_back() {
     for (written, printed) in [
         ("duration 1m", "duration 60s"),
         ("duration 0.25m", "duration 15s"),
         ("thread-stall-rate 1%", "thread-stall-rate 10000"),
         ("fault at 2.5s for 0.0010ms loss all 10%", "at 2500ms for 1us loss all 100000"),
         ("fault at 1s for 1s delay 1 0.0001% 1.5ms", "delay 1 1 1500us"),
-        ("fault at 1s for 1s duplicate 1 0%", "duplicate 1 0"),
+        ("network connections\nfault at 1s for 1s duplicate 1 0%", "duplicate 1 0"),
         ("fault at 1s for 1s drift 1 -0.5%", "drift 1 -5000"),
         ("fault at 1s for 1s jump follower2 -1.5s", "jump follower2 -1500000"),
         ("fault at 1s for 1s isolate follower out", "isolate follower1 with 0 out drops"),
     ] {
-        let plan = parse(3, written).unwrap();
-        let text = plan.to_text(Format::V3).unwrap();
+        let plan = parse(written).unwrap();
+        let text = plan.to_string();
         assert!(text.trim_end().ends_with(printed), "{text}");
         assert_eq!(text.parse(), Ok(plan));
-        assert!(parse(2, written).unwrap_err().contains("needs plan format 3"), "{written}");
     }
 }
 
@@ -43,7 +41,7 @@ fn a_value_that_cannot_be_exact_is_an_error() {
         ("1s crash follower3", "follower3 does not exist"),
         ("1s crash follower 2", "unexpected \"2\""),
     ] {
-        let error = parse(3, &format!("fault at 1s for {fault}")).unwrap_err();
+        let error = parse(&format!("fault at 1s for {fault}")).unwrap_err();
         assert!(error.contains(reason), "{error}");
     }
 }
@@ -52,8 +50,7 @@ fn a_value_that_cannot_be_exact_is_an_error() {
 fn followers_are_counted_from_the_leader() {
     let lines = "duration 4s\nwal-segment-bytes 65536\n\
                  fault at 3s for 0.1s crash follower\nfault at 3.5s for 0.1s crash follower2";
-    let (plan, recorder) = (parse(3, lines).unwrap(), Recorder::default());
-    assert!(plan.to_text(Format::V2).unwrap_err().to_string().contains("follower1"));
+    let (plan, recorder) = (parse(lines).unwrap(), Recorder::default());
     assert_eq!(simulate(plan, Engine::Raw, None, Some(recorder.reader(None))).verdict, Ok(()));
     let trace = recorder.take();
     let leader = trace.iter().find(|line| line.contains(" leads term")).unwrap();

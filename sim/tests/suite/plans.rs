@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::Plan;
 use quorate_sim::plan::Trigger;
-use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::plan::text::Parsed;
 use quorate_sim::run::{Engine, simulate};
 
 fn parse(format: u32, lines: &str) -> Result<Parsed, String> {
@@ -13,28 +13,26 @@ fn parse(format: u32, lines: &str) -> Result<Parsed, String> {
 }
 
 #[test]
-fn generated_plans_read_back_in_every_format_that_can_express_them() {
+fn generated_plans_read_back() {
     for seed in 0..1000 {
         let plan = Plan::draw(seed);
-        for text in [plan.to_string(), plan.text(Format::V2)] {
-            let parsed = Parsed::new(&text).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-            assert_eq!((&parsed.plan, parsed.warnings), (&plan, Vec::new()), "seed {seed}");
-        }
+        let parsed =
+            Parsed::new(&plan.to_string()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        assert_eq!((&parsed.plan, parsed.warnings), (&plan, Vec::new()), "seed {seed}");
     }
 }
 
 #[test]
-fn format_3_prints_only_what_differs_from_the_defaults() {
-    let plan = parse(3, "members 3\nfast-failover on\nvalue-cache-bytes 300").unwrap().plan;
-    assert_eq!(plan.to_string(), "quorate plan 3\nvalue-cache-bytes 300\n");
-    assert!(plan.to_text(Format::V2).unwrap_err().to_string().contains("cannot express"));
+fn a_plan_prints_only_what_differs_from_the_defaults() {
+    let plan = parse(4, "members 3\nfast-failover on\nvalue-cache-bytes 300").unwrap().plan;
+    assert_eq!(plan.to_string(), "quorate plan 4\nvalue-cache-bytes 300\n");
 }
 
 #[test]
 fn five_lines_make_a_useful_plan() {
     let lines = "members 5\nworkload 200\nfault at 2s for 3s isolate leader with 1\n\
                  fault when leader commits nth 50 for 500ms power-loss it";
-    let outcome = simulate(parse(3, lines).unwrap().plan, Engine::Raw, None, None);
+    let outcome = simulate(parse(4, lines).unwrap().plan, Engine::Raw, None, None);
     assert_eq!(outcome.verdict, Ok(()));
     for (counter, min) in
         [(Counter::Elections, 3), (Counter::Responses, 100), (Counter::WatchEvents, 20)]
@@ -46,16 +44,15 @@ fn five_lines_make_a_useful_plan() {
 #[test]
 fn omitted_settings_work_in_every_format() {
     let ops = "op client 0 think 3s watch s1 k0..\nop client 0 put k1\nop client 0 compact back 0";
-    for format in 1..=3 {
-        let Parsed { plan, warnings, .. } = parse(format, ops).unwrap();
-        let outcome = simulate(plan, Engine::Raw, None, None);
-        assert_eq!((outcome.verdict, warnings), (Ok(()), Vec::new()), "format {format}");
+    for format in 1..=4 {
+        let outcome = simulate(parse(format, ops).unwrap().plan, Engine::Raw, None, None);
+        assert_eq!(outcome.verdict, Ok(()), "format {format}");
         assert!(outcome.counters.get(Counter::Compactions) > 0);
     }
 }
 
 #[test]
-fn an_invalid_line_is_an_error_in_format_3_and_a_warning_in_format_2() {
+fn an_invalid_line_is_an_error_and_was_a_warning_in_format_2() {
     for (lines, reason) in [
         ("fault at 1s for 1s crash 0", "member 0 does not exist"),
         ("fault at 1s for 1s cut drops 1>4", "member 4 does not exist"),
@@ -73,10 +70,11 @@ fn an_invalid_line_is_an_error_in_format_3_and_a_warning_in_format_2() {
         ("op client 0 log-in", "needs auth on"),
         ("members 3\nmembers 5", "line 2 has already set members"),
     ] {
-        let error = parse(3, lines).expect_err(lines);
+        let error = parse(4, lines).expect_err(lines);
         let line = format!("line {}: ", lines.lines().count() + 1);
         assert!(error.starts_with(&line) && error.contains(reason), "{error}");
-        assert_eq!(parse(2, lines).unwrap().warnings, [error]);
+        assert_eq!(parse(3, lines).unwrap_err(), error);
+        assert!(parse(2, lines).unwrap().warnings.contains(&error), "{error}");
     }
     for (new, old) in [
         ("heartbeat-interval 15ms", "heartbeat 15ms"),
@@ -88,26 +86,24 @@ fn an_invalid_line_is_an_error_in_format_3_and_a_warning_in_format_2() {
         ("backups 2", "backups 2"),
         ("unfenced-writes on", "unfenced 1"),
     ] {
-        assert!(parse(3, new).expect_err(new).ends_with(new));
-        assert!(
-            parse(2, old).unwrap().warnings.concat().ends_with(old.lines().last().unwrap()),
-            "{old}"
-        );
+        assert!(parse(4, new).expect_err(new).ends_with(new));
+        let (warnings, line) = (parse(2, old).unwrap().warnings, old.lines().last().unwrap());
+        assert!(warnings.iter().any(|warning| warning.ends_with(line)), "{old}");
     }
 }
 
 #[test]
 fn an_error_names_its_cause() {
     for (format, lines, reason) in [
-        (4, "", "reads formats 1 to 3"),
-        (3, "membres 3", "did you mean members?"),
-        (3, "patience 1s", "did you mean client-timeout?"),
-        (3, "heartbeat-interval 1s", "by default, election-timeout 1s: must be at least"),
-        (2, "members 0", "expected 1 to 7"),
-        (2, "fault 9 at 1s for 1s flood 1", "unknown fault flood"),
-        (2, "op 9 client 31 think 1s put k1 size 3", "the clients are 0 to 2"),
-        (2, "fault 9 at soon for 1s crash 1", "\"soon\" is not a duration"),
-        (2, "fault 9 at 1s for 1s crash 1 2", "unexpected \"2\""),
+        (5, "", "reads formats 1 to 4"),
+        (4, "membres 3", "did you mean members?"),
+        (4, "patience 1s", "is now \"client-timeout\""),
+        (4, "heartbeat-interval 1s", "by default, election-timeout 1s: must be at least"),
+        (4, "members 0", "expected 1 to 7"),
+        (4, "fault 9 at 1s for 1s flood 1", "unknown fault flood"),
+        (4, "op 9 client 31 think 1s put k1 size 3", "the clients are 0 to 2"),
+        (4, "fault 9 at soon for 1s crash 1", "\"soon\" is not a duration"),
+        (4, "fault 9 at 1s for 1s crash 1 2", "unexpected \"2\""),
     ] {
         let error = parse(format, lines).expect_err(reason);
         assert!(error.contains(reason), "{error}");
@@ -116,7 +112,7 @@ fn an_error_names_its_cause() {
 
 #[test]
 fn a_line_without_a_number_gets_one_that_is_free() {
-    let plan = parse(3, "op client 0 leases\nop 1 client 0 leases\nworkload 1").unwrap().plan;
+    let plan = parse(4, "op client 0 leases\nop 1 client 0 leases\nworkload 1").unwrap().plan;
     assert_eq!(plan.ops.iter().map(|op| op.number).collect::<Vec<_>>(), [2, 1, 3]);
 }
 
@@ -201,12 +197,12 @@ fn simple_plans_pass_and_do_what_they_say() {
         ("fault when anyone compacts for 1s crash it", Counter::Crashes),
         ("op client 0 think 2s watch s2 k0..\nop client 0 pace s2 60s", Counter::WatchEvents),
         (
-            "catchup-check on\nsnapshot-count 100\nsnapshot-catchup-entries 100",
+            "catchup-check on\ncompaction-batch 100\ntrailing-entries 100",
             Counter::CatchUpsUnderLoad,
         ),
         ("expiry-check-ttl 12\nlease-checkpoint-interval 1s", Counter::LeasesExpired),
     ] {
-        let plan = parse(3, &format!("workload 80\n{lines}")).unwrap().plan;
+        let plan = parse(4, &format!("workload 80\n{lines}")).unwrap().plan;
         let outcome = simulate(plan, Engine::Raw, None, None);
         assert_eq!(outcome.verdict, Ok(()), "{lines}");
         assert!(outcome.counters.get(counter) > 0, "{lines}");

@@ -22,7 +22,7 @@ fn plan_with_values(settings: &str, bytes: usize) -> Plan {
     let ops = (1..=120).zip(round.iter().cycle());
     let ops: Vec<_> = ops.map(|(n, op)| format!("op {n} client 0 think 30ms {op}")).collect();
     let text = format!(
-        "quorate plan 3; members 1; duration 5s; value-cache-bytes 0; eager-response-bytes 0; \
+        "quorate plan 4; members 1; duration 5s; value-cache-bytes 0; eager-response-bytes 0; \
          apply-step-keys 2; backend-batch-interval 5ms; {settings};"
     );
     let ops = ops.join("\n").replace("size 90", &format!("size {bytes}"));

@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use crate::summaries::simulator;
+use crate::summaries::{file, simulator};
 
 /// The plans that release 0.6.0 wrote. Both pass in that release.
 const PLANS: [&str; 2] = [
@@ -25,5 +25,17 @@ fn released_plans_open_whole_and_pass() {
             let count = |text: &str| text.lines().filter(|line| line.starts_with(keyword)).count();
             assert_eq!(count(&output), count(&stored), "{path}: lines with {keyword:?}");
         }
+    }
+}
+
+#[test]
+fn released_plans_print_in_the_current_format() {
+    for path in PLANS {
+        let (code, upgraded, warnings) = simulator(&["plan", "--plan", path]);
+        assert!(code == 0 && upgraded.starts_with("quorate plan 4\n"), "{path}: {warnings}");
+        assert!(warnings.contains("no longer exists"), "{path}: {warnings}");
+
+        let saved = file("upgraded.plan", upgraded.as_bytes());
+        assert_eq!(simulator(&["plan", "--plan", &saved]), (0, upgraded, String::new()), "{path}");
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::text::Format;
 use quorate_sim::run::{Engine, Outcome, simulate};
 use quorate_sim::search::replay::replay;
 use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink, shrink_while};
@@ -26,7 +25,7 @@ fn reaches(counter: Counter) -> impl Fn(&Plan) -> Option<Outcome> {
 fn shrunk(counter: Counter) -> Plan {
     let mut reproduces = reaches(counter);
     let before = smallest(&reproduces);
-    let shrunk = shrink_while(before.clone(), Format::V3, BUDGET, &mut reproduces, &mut |_, _| {});
+    let shrunk = shrink_while(before.clone(), BUDGET, &mut reproduces, &mut |_, _| {});
     let Shrunk { plan, complete, .. } = shrunk.expect("the plan reaches the counter").0;
     let size = Size::from(&plan);
     assert!(complete, "{}: {size}", counter.name());
@@ -70,16 +69,14 @@ fn shrinking_stops_at_its_budget_and_reports_that_it_is_incomplete() {
     let no_time = Budget { time: Duration::ZERO, ..BUDGET };
     for (budget, runs) in [(few_runs, 2), (no_time, 0)] {
         let shrunk =
-            shrink_while(Plan::draw(1), Format::V3, budget, &mut { reproduces }, &mut |_, _| {})
-                .unwrap()
-                .0;
+            shrink_while(Plan::draw(1), budget, &mut { reproduces }, &mut |_, _| {}).unwrap().0;
         assert_eq!((shrunk.runs, shrunk.complete), (runs, false));
     }
 }
 
 #[test]
 fn a_plan_that_holds_is_not_shrunk() {
-    assert!(shrink(Plan::draw(1), None, Format::V3, BUDGET, &mut |_, _| {}).is_none());
+    assert!(shrink(Plan::draw(1), None, BUDGET, &mut |_, _| {}).is_none());
 }
 
 /// Removing a member must also remove the plan's references to it.
@@ -94,7 +91,7 @@ fn every_candidate_is_a_plan_that_can_be_run() {
         assert_eq!(read.as_ref(), Ok(candidate));
         Some(simulate(candidate.clone(), Engine::Raw, None, None))
     };
-    let shrunk = shrink_while(plan, Format::V3, BUDGET, &mut reproduces, &mut |_, _| {})
+    let shrunk = shrink_while(plan, BUDGET, &mut reproduces, &mut |_, _| {})
         .expect("every candidate matches")
         .0;
     assert_eq!(shrunk.plan.settings.members, 1);
@@ -102,11 +99,10 @@ fn every_candidate_is_a_plan_that_can_be_run() {
 
 #[test]
 fn only_the_settings_that_matter_remain() {
-    let text = "quorate plan 3\nmembers 1\nclients 1\nduration 3s\nbackups on\nsmall-request-queues on\n\
-                range-step-keys 7\npeer-connections off\nfast-failover off\nvalue-cache-bytes 9";
+    let text = "quorate plan 4\nmembers 1\nclients 1\nduration 3s\nbackups on\nsmall-request-queues on\n\
+                range-step-keys 7\nnetwork messages\nfast-failover off\nvalue-cache-bytes 9";
     let mut reproduces = reaches(Counter::Backups);
-    let shrunk =
-        shrink_while(text.parse().unwrap(), Format::V3, BUDGET, &mut reproduces, &mut |_, _| {});
+    let shrunk = shrink_while(text.parse().unwrap(), BUDGET, &mut reproduces, &mut |_, _| {});
     let text = shrunk.unwrap().0.plan.to_string();
     let keywords: Vec<_> = text.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(keywords, ["members", "duration", "clients", "backups"]);
@@ -117,7 +113,7 @@ fn only_the_settings_that_matter_remain() {
 fn a_shrunk_plan_passes_once_its_bug_is_fixed() {
     let plan = include_str!("../../../traces/seen/a_lock_without_fencing.plan").parse().unwrap();
     let budget = Budget { runs: 30, ..BUDGET };
-    let mut plan = shrink(plan, None, Format::V3, budget, &mut |_, _| {}).unwrap().plan;
+    let mut plan = shrink(plan, None, budget, &mut |_, _| {}).unwrap().plan;
     assert_eq!(plan.expect.at_least, [(Counter::Elections, 1)]);
     plan.settings.unfenced_writes = false;
     assert_eq!(replay(&plan), Ok(()));

@@ -29,9 +29,9 @@ fn a_fifth_of_seeds_take_longer_than_an_election_timeout_for_a_chunk() {
 
 #[test]
 fn a_cluster_with_round_trips_of_four_seconds_carries_large_entries() {
-    let text = "quorate plan 3\nduration 3m\nelection-timeout 10s\nheartbeat-interval 1s\n\
+    let text = "quorate plan 4\nduration 3m\nelection-timeout 10s\nheartbeat-interval 1s\n\
         latency 2s\nbandwidth 8000\nclient-timeout 1m\nwal-segment-bytes 262144\n\
-        peer-streams on\nbulk-fragments on\nslow-link-check on\n\
+        slow-link-check on\n\
         op client 0 think 90s put k1 size 100000";
     let outcome = simulate(text.parse().unwrap(), Engine::Raw, None, None);
     assert_eq!(outcome.verdict, Ok(()));

@@ -1,4 +1,4 @@
-//! What the command line prints for a failure, and in which format it writes plans.
+//! What the command line prints for a failure, and the plans that it writes.
 
 use std::fs;
 use std::process::Command;
@@ -27,7 +27,7 @@ pub(crate) fn file(name: &str, bytes: &[u8]) -> String {
 #[test]
 fn a_failed_replay_ends_with_its_summary() {
     let (code, output, _) = simulator(&["run", "--plan", UNFENCED]);
-    assert!(code == 1 && output.starts_with("quorate plan 3\n"));
+    assert!(code == 1 && output.starts_with("quorate plan 4\n"));
     let summary = &output[output.find("=== Failure summary").unwrap()..];
     assert!(summary.lines().count() <= MAX_LINES, "{summary}");
     for part in ["Guarantee: fencing", "Expected:", "token 5", "Faults:", "Last events of n1"] {
@@ -48,26 +48,18 @@ fn a_summary_keeps_both_sides_of_a_long_comparison_and_the_last_steps() {
 }
 
 #[test]
-fn commands_write_format_2_unless_they_are_given_format_3() {
-    let converted = simulator(&["plan", "--plan", UNFENCED, "--format", "3"]).1;
-    let converted = file("converted.plan", converted.as_bytes());
+fn commands_write_plans_that_fail_again() {
     for command in [&["plan"][..], &["shrink", "--runs", "30"]] {
-        for (args, header) in [
-            (&["--plan", UNFENCED][..], "quorate plan 2"),
-            (&["--plan", UNFENCED, "--format", "3"], "quorate plan 3"),
-            (&["--plan", &converted], "quorate plan 3"),
-        ] {
-            let (code, output, errors) = simulator(&[command, args].concat());
-            assert!(code == 0 && output.lines().any(|line| line == header), "{args:?}: {errors}");
-            let written = file("written.plan", output.as_bytes());
-            assert_eq!(simulator(&["run", "--quiet", "--plan", &written]).0, 1);
-        }
+        let (code, output, errors) = simulator(&[command, &["--plan", UNFENCED]].concat());
+        assert!(code == 0 && output.lines().any(|line| line == "quorate plan 4"), "{errors}");
+        let written = file("written.plan", output.as_bytes());
+        assert_eq!(simulator(&["run", "--quiet", "--plan", &written]).0, 1);
     }
 }
 
 #[test]
 fn a_run_warns_of_faults_that_had_no_effect() {
-    let text = "\u{feff}quorate plan 3\r\nfault at 0s for 1s crash leader\r\n\
+    let text = "\u{feff}quorate plan 4\r\nfault at 0s for 1s crash leader\r\n\
                 fault when 1 installs for 1s crash 1\r\nfault at 3s for 1s crash leader\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let (code, _, warnings) = simulator(&["run", "--plan", &file("idle.plan", &utf16)]);
@@ -78,7 +70,7 @@ fn a_run_warns_of_faults_that_had_no_effect() {
 #[test]
 fn a_saved_file_may_have_a_byte_order_mark_but_no_malformed_bytes() {
     for (command, header) in [
-        (&["plan", "--plan"][..], "quorate plan 3"),
+        (&["plan", "--plan"][..], "quorate plan 4"),
         (&["startup", "--plan"], "quorate startup plan 1"),
     ] {
         let run = |bytes: &[u8]| simulator(&[command, &[&file("saved.plan", bytes)]].concat());

@@ -100,7 +100,6 @@ pub use self::catch_up::min_window;
 use crate::base::bug::Bug;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, SECOND, TICK};
-use crate::plan::text::numbers::Numbers;
 use crate::plan::{Fault, Plan, Settings};
 pub(crate) use density::Density;
 
@@ -185,7 +184,7 @@ impl Generator {
         let base = if has_server_mechanisms {
             mechanisms::base(seed)
         } else {
-            Settings { seed, ..Numbers::default().decode() }
+            Settings { seed, ..Settings::DEFAULT }
         };
         let mut builder = PlanBuilder::new(base, density);
         let mut plan = draw(&mut builder);

@@ -20,9 +20,7 @@ impl Expect {
         let bug = words.word()?.parse()?;
         words.expect("to")?;
         words.expect("break")?;
-        let name = words.rest();
-        let invariant = named(Invariant::ALL, Invariant::name, &name)
-            .or_else(|_| named(Invariant::ALL, Invariant::format2_name, &name))?;
+        let invariant = named(Invariant::ALL, Invariant::name, &words.rest())?;
         self.broken = Some(Broken { bug, invariant });
         Ok(())
     }

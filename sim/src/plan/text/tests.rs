@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::{env, fs};
 
-use super::format2::RENAMED;
 use crate::plan::{Plan, Settings};
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/plans.md");
@@ -52,8 +51,7 @@ fn the_reference_has_every_keyword() {
     };
     let mut keywords: Vec<&str> =
         sources.iter().flat_map(|it| it.split('"')).filter(is_keyword).collect();
-    keywords.extend(RENAMED.iter().map(|(old, _)| old));
-    assert!(keywords.len() > 200);
+    assert!(keywords.len() > 180);
     keywords.retain(|keyword| !documented.contains(keyword));
     assert!(keywords.is_empty(), "docs/plans.md lacks {keywords:?}");
 }
@@ -74,8 +72,9 @@ fn the_parser_accepts_every_example_of_the_reference() {
         let examples: Vec<&str> = cells.flat_map(|it| it.split('`').skip(1).step_by(2)).collect();
         assert!(examples.len() >= 2, "{heading}");
         for example in examples {
-            let text =
-                format!("quorate plan 3\nauth on\nspare-machines 1\n{before} {example} {after}");
+            let text = format!(
+                "quorate plan 4\nnetwork connections\nauth on\nspare-machines 1\n{before} {example} {after}"
+            );
             let plan: Plan = text.parse().unwrap();
             assert_eq!(plan.to_string().parse(), Ok(plan));
         }

@@ -6,24 +6,24 @@ use crate::base::decimal::scaled;
 use crate::base::time::{Micros, Span};
 
 /// The remaining words of one line.
-pub(super) struct Words<'a>(pub SplitWhitespace<'a>);
+pub(crate) struct Words<'a>(pub SplitWhitespace<'a>);
 
-pub(super) type Read<T> = Result<T, String>;
+pub(crate) type Read<T> = Result<T, String>;
 
 impl<'a> Words<'a> {
-    pub(super) fn word(&mut self) -> Read<&'a str> {
+    pub(crate) fn word(&mut self) -> Read<&'a str> {
         self.0.next().ok_or_else(|| "unexpected end of line".to_owned())
     }
 
-    pub(super) fn end(&mut self) -> Read<()> {
+    pub(crate) fn end(&mut self) -> Read<()> {
         self.0.next().map_or(Ok(()), |word| Err(format!("unexpected \"{word}\"")))
     }
 
-    pub(super) fn expect(&mut self, word: &str) -> Read<()> {
+    pub(crate) fn expect(&mut self, word: &str) -> Read<()> {
         self.expect_one_of(&[word]).map(drop)
     }
 
-    pub(super) fn expect_one_of(&mut self, choices: &[&str]) -> Read<usize> {
+    pub(crate) fn expect_one_of(&mut self, choices: &[&str]) -> Read<usize> {
         let word = self.word()?;
         let index = choices.iter().position(|choice| *choice == word);
         index.ok_or_else(|| {
@@ -34,7 +34,7 @@ impl<'a> Words<'a> {
         })
     }
 
-    pub(super) fn choice<T: Copy>(
+    pub(crate) fn choice<T: Copy>(
         &mut self,
         all: &[T],
         name: impl Fn(T) -> &'static str,
@@ -43,7 +43,7 @@ impl<'a> Words<'a> {
         self.expect_one_of(&names).map(|index| all[index])
     }
 
-    pub(super) fn optional<T: Copy>(
+    pub(crate) fn optional<T: Copy>(
         &mut self,
         all: &[T],
         name: fn(T) -> &'static str,
@@ -52,14 +52,14 @@ impl<'a> Words<'a> {
     }
 
     /// Takes the next word if it is a number.
-    pub(super) fn optional_number(&mut self) -> Option<u32> {
+    pub(crate) fn optional_number(&mut self) -> Option<u32> {
         let number = self.0.clone().next()?.parse().ok()?;
         self.0.next();
         Some(number)
     }
 
     /// Takes the next word if it is this one, and returns whether it is.
-    pub(super) fn flag(&mut self, word: &str) -> bool {
+    pub(crate) fn flag(&mut self, word: &str) -> bool {
         let mut ahead = self.0.clone();
         let found = ahead.next() == Some(word);
         if found {
@@ -69,16 +69,16 @@ impl<'a> Words<'a> {
     }
 
     /// The rest of the line.
-    pub(super) fn rest(&mut self) -> String {
+    pub(crate) fn rest(&mut self) -> String {
         self.0.by_ref().collect::<Vec<_>>().join(" ")
     }
 
-    pub(super) fn number<T: FromStr>(&mut self) -> Read<T> {
+    pub(crate) fn number<T: FromStr>(&mut self) -> Read<T> {
         number(self.word()?)
     }
 
     /// Takes a percentage or a number of millionths, and returns millionths.
-    pub(super) fn rate<T: TryFrom<i64>>(&mut self) -> Read<T> {
+    pub(crate) fn rate<T: TryFrom<i64>>(&mut self) -> Read<T> {
         let word = self.word()?;
         let millionths = word.parse().ok().or_else(|| {
             let (sign, size) = word.strip_prefix('-').map_or((1, word), |size| (-1, size));
@@ -89,12 +89,12 @@ impl<'a> Words<'a> {
         })
     }
 
-    pub(super) fn span(&mut self) -> Read<Micros> {
+    pub(crate) fn span(&mut self) -> Read<Micros> {
         self.word()?.parse().map(|Span(span)| span)
     }
 
     /// Takes a signed duration. Without a unit, it is in microseconds.
-    pub(super) fn offset(&mut self) -> Read<i64> {
+    pub(crate) fn offset(&mut self) -> Read<i64> {
         let word = self.word()?;
         number(word).or_else(|error| {
             let (sign, length) = word.strip_prefix('-').map_or((1, word), |length| (-1, length));
@@ -104,6 +104,6 @@ impl<'a> Words<'a> {
     }
 }
 
-pub(super) fn number<T: FromStr>(word: &str) -> Read<T> {
+pub(crate) fn number<T: FromStr>(word: &str) -> Read<T> {
     word.parse().map_err(|_| format!("\"{word}\" is not a number in the valid range"))
 }

@@ -1,4 +1,4 @@
-//! `workload N`, which stands for N `op` lines. What it generates is part of format 3.
+//! `workload N`, which stands for N `op` lines. What it generates is part of the format.
 
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Span};

@@ -28,7 +28,7 @@ pub fn write(results: &Results, directory: impl AsRef<Path>) -> io::Result<()> {
         }
     }
     // An earlier experiment may have had more variants.
-    let is_generated = |text: String| text.lines().nth(1) == Some("quorate plan 3");
+    let is_generated = |text: String| text.lines().nth(1) == Some("quorate plan 4");
     let plans = results.variants.iter().rposition(|it| it.plan.is_some()).map_or(0, |at| at + 1);
     let stale = (plans..).map(|index| plan_path(directory, index));
     stale

@@ -12,7 +12,6 @@ use std::fmt;
 use std::ops::Range;
 
 use crate::base::bug::Bug;
-use crate::plan::text::Format;
 use crate::search::shrink::{self, Budget, Shrunk, Size};
 use crate::search::sweep::{Failure, Sweep};
 
@@ -100,7 +99,7 @@ impl Hunt {
     pub fn shrink(&mut self, budget: Budget, on_run: &mut dyn FnMut(u64, Size)) {
         let Some(failure) = &self.caught else { return };
         let plan = failure.plan();
-        self.shrunk = shrink::shrink(plan, Some(self.bug), Format::V3, budget, on_run);
+        self.shrunk = shrink::shrink(plan, Some(self.bug), budget, on_run);
     }
 }
 

@@ -17,8 +17,8 @@ use crate::base::{panics, spec};
 use crate::cluster::{Cluster, links};
 use crate::plan::domain::{Domain as _, TIME};
 use crate::plan::text::parser::Source;
-use crate::plan::text::{Format, Parsed};
-use crate::plan::{Actor, Ignored};
+use crate::plan::text::{HEADER, Parsed};
+use crate::plan::{Actor, Ignored, upgrade};
 use crate::run::engine::raw::Steps;
 use crate::run::world::World;
 use crate::search::watch_plan;
@@ -30,14 +30,18 @@ pub(crate) struct Setup {
     lines: String,
     period: Range<Micros>,
     pub ignored: Ignored,
+    /// What the upgrade of a saved experiment has changed.
+    pub warnings: Vec<String>,
 }
 
 impl Setup {
-    pub(crate) fn read(mut lines: Vec<Source<'_>>) -> Result<Self, String> {
+    pub(crate) fn read(header: &str, mut lines: Vec<Source<'_>>) -> Result<Self, String> {
         let start = take(&mut lines, "measure-from", |time| TIME.parse(time))?.unwrap_or(0);
         let ignored = take(&mut lines, "ignore", str::parse)?.unwrap_or_default();
-        let parsed = Parsed::from_lines(Format::V3, &lines).map_err(|error| error.to_string())?;
-        if let Some(first) = parsed.warnings.into_iter().next() {
+        let upgraded = upgrade::experiment_variant(header, &lines);
+        let parsed =
+            Parsed::from_statements(&upgraded.statements).map_err(|error| error.to_string())?;
+        if let Some(first) = parsed.problems.into_iter().next() {
             return Err(first);
         }
         let period = start..parsed.plan.settings.duration;
@@ -46,9 +50,10 @@ impl Setup {
             return Err(format!("measure-from ({start}) must be less than duration ({end})"));
         }
         Ok(Self {
-            lines: lines.iter().flat_map(|(_, line)| [line, "\n"]).collect(),
+            lines: upgraded.statements.iter().flat_map(|it| [&it.text, "\n"]).collect(),
             period,
             ignored,
+            warnings: upgraded.warnings,
         })
     }
 
@@ -58,7 +63,7 @@ impl Setup {
         } else {
             format!("ignore {}\n", self.ignored)
         };
-        format!("quorate plan 3\nseed {seed}\n{ignore}{}", self.lines)
+        format!("{HEADER}\nseed {seed}\n{ignore}{}", self.lines)
     }
 
     pub(crate) fn measure(&self, seed: u64) -> Run {

@@ -156,6 +156,22 @@ impl Experiment {
         ignored.unwrap_or_default()
     }
 
+    /// Returns what has changed if the file is in an old format, such as a setting that no longer
+    /// exists.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (_, model) in &self.variants {
+            let Model::Cluster(setup) = model else { continue };
+            for warning in &setup.warnings {
+                if !warnings.contains(warning) {
+                    warnings.push(warning.clone());
+                }
+            }
+        }
+        warnings
+    }
+
     /// The number of variants times the number of seeds.
     #[must_use]
     pub fn run_count(&self) -> u64 {

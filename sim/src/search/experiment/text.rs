@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use super::{Experiment, ExperimentError, LeaderCrash, Model, cluster, variant_name};
 use crate::plan::text::parser::{Source, lines, message};
+use crate::plan::upgrade;
 
 const DEFAULT_SEEDS: Range<u64> = 1..21;
 /// A plot has a row for each variant.
@@ -48,8 +49,10 @@ impl FromStr for Experiment {
 fn parse(text: &str) -> Result<Experiment, String> {
     let lines = lines(text);
     let header = lines.first().map_or("", |(_, line)| line);
-    if !header.split_whitespace().eq(["quorate", "experiment", "1"]) {
-        return Err("an experiment must begin with the line \"quorate experiment 1\"".to_owned());
+    if !header.split_whitespace().eq(["quorate", "experiment", "2"])
+        && !upgrade::is_old_experiment(header)
+    {
+        return Err("an experiment must begin with the line \"quorate experiment 2\"".to_owned());
     }
     let mut grid = Grid::default();
     for source in &lines[1..] {
@@ -59,7 +62,7 @@ fn parse(text: &str) -> Result<Experiment, String> {
     let mut variants = Vec::new();
     for values in grid.combinations() {
         let labels: Vec<String> = values.iter().map(|value| value.label.to_owned()).collect();
-        let model = grid.model(&values).map_err(|error| match axes.is_empty() {
+        let model = grid.model(header, &values).map_err(|error| match axes.is_empty() {
             true => error,
             false => format!("with {}: {error}", variant_name(&axes, &labels)),
         })?;
@@ -159,7 +162,7 @@ impl<'a> Grid<'a> {
         })
     }
 
-    fn model(&self, values: &[&Value<'_>]) -> Result<Model, String> {
+    fn model(&self, header: &str, values: &[&Value<'_>]) -> Result<Model, String> {
         let own = values.iter().flat_map(|it| &it.lines).map(|(number, line)| (*number, &**line));
         let stays = |(_, line): &Source<'_>| {
             let keyword = first_word(line).0;
@@ -180,7 +183,7 @@ impl<'a> Grid<'a> {
             _ => Err("expected cluster or leader-crash".to_owned()),
         })?;
         if is_cluster.unwrap_or(true) {
-            cluster::Setup::read(lines).map(Model::Cluster)
+            cluster::Setup::read(header, lines).map(Model::Cluster)
         } else {
             LeaderCrash::read(lines).map(Model::LeaderCrash)
         }

@@ -14,8 +14,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::discriminant;
 
 use crate::base::keyed_rng::fold;
-use crate::plan::text::numbers::Numbers;
-use crate::plan::{FaultKind, Plan, Trigger};
+use crate::plan::{FaultKind, Plan, Settings, Trigger};
 
 /// Counts how often each pair of parts has occurred in a plan that was run.
 #[derive(Default)]
@@ -71,10 +70,10 @@ impl Choice {
     }
 }
 
-/// Returns hashes of a plan's parts: nonzero settings, and kinds of faults, triggers and requests.
+/// Returns hashes of a plan's parts: changed settings, and kinds of faults, triggers and requests.
 fn parts(plan: &Plan) -> Vec<u64> {
     let settings = &plan.settings;
-    let changed = settings.differences(&Numbers::default().decode());
+    let changed = settings.differences(&Settings::DEFAULT);
     let mut parts: Vec<u64> = changed.iter().map(|it| fold(it.keyword().as_bytes())).collect();
     // The size of the cluster and the length of its logs change how members catch up.
     for (name, value) in [("size", settings.members), ("log length", settings.compaction_batch)] {

@@ -31,7 +31,6 @@ use crate::base::keyed_rng::fold;
 use crate::base::violation::Violation;
 use crate::plan::Plan;
 use crate::plan::generator::{Density, Generator};
-use crate::plan::text::Format;
 use crate::search::origin::Origin;
 use crate::search::parallel::in_order;
 use crate::search::shrink::Budget;
@@ -76,8 +75,8 @@ pub struct Finding {
 impl Finding {
     /// The file that [`Self::save`] writes.
     #[must_use]
-    pub fn file(&self, folder: &Path, format: Format) -> PathBuf {
-        folder.join(format!("{:016x}.plan", fold(self.plan.text(format).as_bytes())))
+    pub fn file(&self, folder: &Path) -> PathBuf {
+        folder.join(format!("{:016x}.plan", fold(self.plan.to_string().as_bytes())))
     }
 
     /// Writes the plan into a folder. Returns a report with the violation and the commands to
@@ -85,10 +84,10 @@ impl Finding {
     ///
     /// # Errors
     /// If it cannot be written.
-    pub fn save(&self, folder: &Path, planted: Option<Bug>, format: Format) -> io::Result<String> {
-        let file = self.file(folder, format);
+    pub fn save(&self, folder: &Path, planted: Option<Bug>) -> io::Result<String> {
+        let file = self.file(folder);
         fs::create_dir_all(folder)?;
-        fs::write(&file, self.plan.text(format))?;
+        fs::write(&file, self.plan.to_string())?;
         let (origin, bug) = (Origin::File(file.clone()), bug_variable(planted));
         let (file, violation) = (file.display(), &self.violation);
         let mut report = format!(

@@ -2,24 +2,15 @@
 
 use crate::base::bug::Bug;
 use crate::base::counters::Counter;
-use crate::plan::text::Format;
 use crate::plan::{Expect, Fault, FaultKind, Plan, Target, Trigger};
 use crate::run::Outcome;
 use crate::search::replay;
 
-pub(crate) fn after_fix(
-    plan: &Plan,
-    planted: Option<Bug>,
-    format: Format,
-    outcome: &Outcome,
-) -> Expect {
+pub(crate) fn after_fix(plan: &Plan, planted: Option<Bug>, outcome: &Outcome) -> Expect {
     let mut expect = replay::expectation(plan, planted, outcome);
     // Only a planted bug can be switched off. With a real one, any other count may be its symptom.
     let is_certain = |counter| plan.faults.iter().any(|it| certain_count(it) == Some(counter));
-    expect.at_least.retain(|(counter, _)| {
-        (planted.is_some() || is_certain(*counter))
-            && (format != Format::V2 || counter.is_in_format2())
-    });
+    expect.at_least.retain(|(counter, _)| planted.is_some() || is_certain(*counter));
     // A stored plan must expect something, and every run that passes elects a leader.
     if expect.at_least.is_empty() {
         expect.at_least.push((Counter::Elections, 1));

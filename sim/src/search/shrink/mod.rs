@@ -31,7 +31,6 @@ use crate::base::keyed_rng::fold;
 use crate::base::time::{Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::Plan;
-use crate::plan::text::{Format, format2};
 use crate::plan::validation::problems;
 use crate::run::Outcome;
 use crate::run::{Engine, simulate_cluster};
@@ -119,15 +118,8 @@ pub type Each<'a> = &'a mut dyn FnMut(u64, Size);
 
 /// Shrinks a plan whose cluster fails on the raw engine. Returns `None` if the cluster passes.
 ///
-/// The small worlds are not run: their failures do not depend on the plan. If `format` can
-/// express the plan, it can express the result.
-pub fn shrink(
-    plan: Plan,
-    planted: Option<Bug>,
-    format: Format,
-    budget: Budget,
-    each: Each<'_>,
-) -> Option<Shrunk> {
+/// The small worlds are not run: their failures do not depend on the plan.
+pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) -> Option<Shrunk> {
     let raw = |plan: &Plan, planted| {
         let _guard = watch_plan(plan, planted);
         simulate_cluster(plan.clone(), Engine::Raw, planted, None)
@@ -140,8 +132,8 @@ pub fn shrink(
         let is_accepted = same && (planted.is_none() || raw(candidate, None).verdict.is_ok());
         is_accepted.then_some(outcome)
     };
-    let (mut shrunk, outcome) = shrink_while(plan, format, budget, &mut fails, each)?;
-    shrunk.plan.expect = expectation::after_fix(&shrunk.plan, planted, format, &outcome);
+    let (mut shrunk, outcome) = shrink_while(plan, budget, &mut fails, each)?;
+    shrunk.plan.expect = expectation::after_fix(&shrunk.plan, planted, &outcome);
     shrunk.violation = outcome.verdict.err();
     Some(shrunk)
 }
@@ -151,7 +143,6 @@ pub fn shrink(
 /// original plan.
 pub fn shrink_while(
     plan: Plan,
-    format: Format,
     budget: Budget,
     keeps: &mut dyn FnMut(&Plan) -> Option<Outcome>,
     each: Each<'_>,
@@ -161,7 +152,7 @@ pub fn shrink_while(
     let outcome = keeps(&plan)?;
     let tried = BTreeSet::new();
     let mut shrinker =
-        Shrinker { plan, format, outcome, keeps, tried, runs: 0, accepted: 0, budget, start, each };
+        Shrinker { plan, outcome, keeps, tried, runs: 0, accepted: 0, budget, start, each };
     // Even if the rounds do not finish, some time remains for the settings.
     shrinker.budget.time = budget.time / 4 * 3;
     shrinker.use_small_segments();
@@ -178,8 +169,6 @@ pub fn shrink_while(
 /// The smallest plan so far, and what was spent to find it.
 struct Shrinker<'a> {
     plan: Plan,
-    /// Only candidates that this format can express are run.
-    format: Format,
     /// The outcome of `plan`.
     outcome: Outcome,
     keeps: &'a mut dyn FnMut(&Plan) -> Option<Outcome>,
@@ -245,11 +234,10 @@ impl Shrinker<'_> {
         true
     }
 
-    /// A plan in format 2 may have invalid settings, but shrinking adds none.
+    /// A plan that a program has built may have invalid lines, but shrinking adds none.
     fn is_valid(&self, candidate: &Plan) -> bool {
         let lines = |plan| problems(plan).into_iter().map(move |problem| problem.line.text(plan));
         lines(candidate).all(|line| lines(&self.plan).any(|known| known == line))
-            && (self.format != Format::V2 || format2::encode(candidate).is_ok())
     }
 
     fn is_spent(&self) -> bool {
