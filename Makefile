@@ -199,7 +199,7 @@ counts: ## Check allocations, system calls, messages and instructions per operat
 	$(if $(value QUORATE),,cargo build --workspace --bin quorate --bin quorate-sim)
 	@QUORATE="$${QUORATE:-$(BUILT)/quorate}" SIMULATOR="$${SIMULATOR:-$(BUILT)/quorate-sim}" node/scripts/counts.sh
 
-upgrade: ## Test a rolling upgrade from each earlier release under load (OLD=binary)
+upgrade: ## Test a rolling upgrade from 0.5.0 and 0.6.0 under load (OLD=binary)
 	@node/scripts/upgrade.sh
 
 build-times: ## Measure the CPU time of each first result in a fresh clone (ONLY="run replay play edit test" COMMIT=HEAD)

@@ -179,7 +179,7 @@ impl Member {
             Input::Installed(snapshot) => self.raft.snapshot_installed(snapshot),
             Input::Unreachable(member) => self.raft.report_unreachable(member),
             Input::PeerRelease(member, release) => {
-                self.raft.allow_recovery_source(member, release.is_some());
+                self.raft.allow_recovery_source(member, true);
                 self.versions.note(member, release);
             }
         }

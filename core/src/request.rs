@@ -71,7 +71,7 @@ pub struct RequestLimits {
 }
 
 impl RequestLimits {
-    /// etcd's defaults, and the fixed limits of the first release.
+    /// etcd's defaults.
     pub const USUAL: Self = Self { bytes: MAX_REQUEST_BYTES, txn_ops: MAX_TXN_OPS };
     /// The limits for internal commands.
     pub const LARGEST: Self = Self { bytes: LARGEST_REQUEST_BYTES, txn_ops: usize::MAX };

@@ -41,16 +41,13 @@ mod waiters;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use prost::Message as _;
-
-use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::api::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, DowngradeRequest, LeaseGrantRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest,
 };
 use crate::api::wire::{AuthCommand, MemberChange, V2Change};
 use crate::api::{Credentials, Method, TokenId, Unavailable};
-use crate::request::{RequestLimits, TxnKind, check_txn, txn_kind};
+use crate::request::RequestLimits;
 use crate::types::{LeaseId, NodeId, Seconds};
 
 pub use self::capacity::{DEFAULT_QUOTA, DiskSpace, QuotaHistory, WriteCapacity, quota};
@@ -196,13 +193,8 @@ pub struct MemberState {
     pub ready: bool,
     /// It knows a leader.
     pub has_leader: bool,
-    /// Another member is known to run release 0.1.0, which can never get past an unknown log entry.
-    pub outdated: bool,
     /// It is a learner.
     pub learner: bool,
-    /// Whether all members are known to support cluster version entries. Only requests that need
-    /// this check it.
-    pub versions: Result<(), Unavailable>,
 }
 
 /// Whether a call is admitted.
@@ -239,11 +231,8 @@ impl Call {
     /// like any other until the member is ready, and is rejected only if there is no leader then.
     #[must_use]
     pub fn admission(&self, state: MemberState) -> Admission {
-        let MemberState { ready, has_leader, outdated, learner, versions } = state;
+        let MemberState { ready, has_leader, learner } = state;
         match self.caller {
-            Caller::System if outdated && self.request.needs_newer_release() => {
-                Admission::Refuse(Unavailable::OldMember)
-            }
             Caller::System => Admission::Enter,
             Caller::Health if ready || self.request.is_local() => Admission::Enter,
             Caller::Health => Admission::Refuse(Unavailable::NotReady),
@@ -257,40 +246,12 @@ impl Call {
             Caller::Client { needs_leader: true, .. } if !has_leader => {
                 Admission::Refuse(Unavailable::NoLeader)
             }
-            Caller::Client { .. } if outdated && self.request.needs_newer_release() => {
-                Admission::Refuse(Unavailable::OldMember)
-            }
-            Caller::Client { .. } if self.request.needs_versions() => {
-                versions.map_or_else(Admission::Refuse, |()| Admission::Enter)
-            }
             Caller::Client { .. } => Admission::Enter,
         }
     }
 }
 
 impl Request {
-    /// Whether release 0.1.0 cannot apply the command: it changes auth, alarms or membership, or
-    /// exceeds that release's fixed limits.
-    fn needs_newer_release(&self) -> bool {
-        let RequestLimits { bytes, txn_ops } = RequestLimits::USUAL;
-        if let Self::Txn(txn) = self {
-            let is_long = || check_txn(txn, txn_ops) != check_txn(txn, usize::MAX);
-            return txn_kind(txn) == TxnKind::Write && (txn.encoded_len() > bytes || is_long());
-        }
-        matches!(self, Self::Auth(_) | Self::Alarm(_) | Self::ChangeMembers(_))
-            || matches!(self, Self::Put(put) if put.encoded_len() > bytes)
-            || matches!(self, Self::DeleteRange(delete) if delete.encoded_len() > bytes)
-    }
-
-    /// Whether the request's entry locks out members without cluster version support: it enables a
-    /// downgrade, or writes v2 keys.
-    #[must_use]
-    pub fn needs_versions(&self) -> bool {
-        let enable = DowngradeAction::Enable as i32;
-        matches!(self, Self::Downgrade(request) if request.action == enable)
-            || matches!(self, Self::V2Change(_))
-    }
-
     /// Whether a learner serves this request (CL-10).
     fn is_for_learners(&self) -> bool {
         match self {

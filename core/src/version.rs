@@ -18,7 +18,7 @@ use alloc::format;
 use alloc::string::String;
 use core::fmt;
 
-use crate::api::{RequestError, Unavailable, wire};
+use crate::api::{RequestError, wire};
 use crate::types::NodeId;
 
 /// An etcd release, such as 3.6.
@@ -50,7 +50,7 @@ pub struct Running {
 
 /// The releases that members have reported.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Releases(BTreeMap<NodeId, Option<Release>>);
+pub struct Releases(BTreeMap<NodeId, Release>);
 
 /// A member's release is older than the cluster version. `Display` includes the remedy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,7 +62,7 @@ pub struct ReleaseTooOld {
 }
 
 impl Release {
-    /// The etcd release assumed for Quorate's first releases, which do not report one.
+    /// The etcd release at which every cluster starts.
     pub const FIRST: Self = Self { major: 3, minor: 6 };
 
     /// Parses a version as etcd does: `3.5`, `3.5.0` or `3.5.0-rc.1`. Only the major and minor
@@ -134,8 +134,8 @@ impl ClusterVersion {
 }
 
 impl Releases {
-    /// Records a member's release, or `None` if it is too old to report one.
-    pub fn note(&mut self, member: NodeId, release: Option<Release>) {
+    /// Records a member's release.
+    pub fn note(&mut self, member: NodeId, release: Release) {
         self.0.insert(member, release);
     }
 
@@ -148,27 +148,12 @@ impl Releases {
     ) -> Option<Running> {
         let mut all = None;
         for member in members {
-            let release = self.0.get(&member).copied().flatten().filter(|_| is_active(member))?;
+            let release = self.0.get(&member).copied().filter(|_| is_active(member))?;
             let Running { earliest, latest } =
                 all.unwrap_or(Running { earliest: release, latest: release });
             all = Some(Running { earliest: earliest.min(release), latest: latest.max(release) });
         }
         all
-    }
-
-    /// Checks that all `members` support cluster version entries.
-    pub fn can_read_versions(
-        &self,
-        members: impl Iterator<Item = NodeId>,
-    ) -> Result<(), Unavailable> {
-        for member in members {
-            match self.0.get(&member) {
-                Some(Some(_)) => {}
-                Some(None) => return Err(Unavailable::OldMember),
-                None => return Err(Unavailable::UnknownRelease),
-            }
-        }
-        Ok(())
     }
 }
 

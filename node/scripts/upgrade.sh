@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of each earlier release, as `make upgrade`: three members on loopback, one at a time,
+# Upgrades a cluster of each release in RELEASES, as `make upgrade`: three members on loopback, one at a time,
 # while a client writes. One of them goes back and forth once. At the end every acknowledged write must be
 # on every member, and a fourth one can be added.
 #
@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-RELEASES=(04b6cfd 6e98bee4 a81a244a 2f55ae05 d2bf8e98 8d68eb8c)
+RELEASES=(d2bf8e98 8d68eb8c) # 0.5.0 and 0.6.0
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 BASE_PORT=${BASE_PORT:-24790}
 MEMBERS=3
@@ -92,7 +92,7 @@ check_archive() {
 }
 
 check_ports
-if "$OLD" utl archive --help >/dev/null 2>&1; then export ETCD_BACKUP_URL=$DIR/archive; fi
+export ETCD_BACKUP_URL=$DIR/archive
 say "upgrading from $OLD"
 start_cluster
 write_on &
@@ -118,5 +118,5 @@ await "${CTL[@]}" --endpoints "$(clients 1 2 3)" member add m4 --learner --peer-
 say "members can be changed"
 REVISION=$("${CTL[@]}" --endpoints "$(client 1)" put last 1 -w fields | sed -n 's/^"Revision" : //p')
 stop_all
-[[ -z ${ETCD_BACKUP_URL:-} ]] || check_archive
+check_archive
 say "done"

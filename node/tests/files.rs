@@ -233,6 +233,9 @@ fn three_members_of_format_1_open_intact_and_accept_writes() {
     members.iter().for_each(Member::wait_ready);
     members.iter().for_each(|member| assert_matches_manifest(member, "format-1/three-members.txt"));
     members[0].ctl(&["put", "next", "1"]);
+    // The release that wrote this data could not apply such an entry.
+    members[0].ctl(&["role", "add", "reader"]);
+    assert_eq!(members[2].ctl(&["role", "list"]).trim(), "reader");
 }
 
 /// Checks the compaction, users and permissions of the cluster that 6e98bee4 wrote.

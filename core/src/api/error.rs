@@ -194,9 +194,6 @@ pub enum Unavailable {
     HandoverTimeout,
     /// No other member that could become leader is reachable.
     Unhealthy,
-    /// Another member runs release 0.1.0, which cannot apply auth commands or commands above its
-    /// size limits.
-    OldMember,
     /// Another member's release is unknown, because there has been no handshake with it since this
     /// member started.
     UnknownRelease,
@@ -349,11 +346,6 @@ impl Unavailable {
                 (Code::Unknown, "etcdserver: request timed out, leader transfer took too long")
             }
             Self::Unhealthy => (Code::Unavailable, "etcdserver: unhealthy cluster"),
-            Self::OldMember => (
-                Code::FailedPrecondition,
-                "a member runs release 0.1.0, which does not support this request: upgrade every \
-                 member first",
-            ),
             Self::UnknownRelease => (
                 Code::Unavailable,
                 "a member has been unreachable since this one started, so its release is not \
@@ -380,7 +372,6 @@ impl Unavailable {
             | Self::NotLeader
             | Self::BadTransferee
             | Self::Unhealthy
-            | Self::OldMember
             | Self::UnknownRelease
             | Self::Learner => true,
             Self::Timeout

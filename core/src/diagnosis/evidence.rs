@@ -150,9 +150,6 @@ impl<'a> Evidence<'a> {
     }
 
     pub(crate) fn release(&self, id: NodeId) -> Option<String> {
-        if self.links_to(id).any(|link| link.is_older) {
-            return Some("0.4.0 or older".into());
-        }
         self.last.get(&id).map(|it| printable(&it.release))
     }
 

@@ -67,6 +67,7 @@ fn dial_error(link: &Link) -> Option<&'static str> {
         DialFailure::OtherCluster => "other_cluster",
         DialFailure::OtherMember => "other_member",
         DialFailure::DataDirectory => "data_directory",
+        DialFailure::OldRelease => "old_release",
     })
 }
 
@@ -193,6 +194,9 @@ fn dial_failure(
         DialFailure::DataDirectory => {
             "leads to a data directory that contradicts the caller's; see the log output of both"
         }
+        DialFailure::OldRelease => {
+            "leads to Quorate 0.4.0 or older; upgrade through 0.6.0, or stop all members once"
+        }
     };
     Some(format!("from {}, the peer URL of {} {cause}", evidence.name(from), evidence.name(to)))
 }
@@ -306,7 +310,6 @@ fn unobserved(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
          list its client URL in --endpoints.",
         evidence.name(id)
     );
-    let is_known =
-        evidence.current.contains_key(&id) || evidence.links_to(id).any(|it| it.is_older);
+    let is_known = evidence.current.contains_key(&id);
     (!is_known).then_some(Problem { kind: Kind::Unobserved, subject: Subject::Cluster, text })
 }

@@ -118,7 +118,7 @@ impl Observer {
     pub fn on_channel(&mut self, peer: NodeId, channel: ChannelStatus) {
         let peer = self.peers.entry(peer).or_default();
         (peer.is_listed, peer.channel) = (true, channel);
-        if channel.round_trip.is_some() || channel.is_older {
+        if channel.round_trip.is_some() {
             peer.last_response = Some(self.now);
         }
         if channel.transit.is_some_and(|it| it.is_sending || it.is_receiving) {
@@ -227,7 +227,6 @@ impl Observer {
             last_contact_ms: peer.last_contact.map(|at| self.now - at),
             round_trip_us: peer.round_trips.median(),
             transit_ms: peer.channel.oldest.as_millis() as u64,
-            is_older: peer.channel.is_older,
             progress: node.progress(id).map(|progress| Progress {
                 is_active: progress.activity().is_active(),
                 missing: node.log().commit_index().0.saturating_sub(progress.match_index().0),
@@ -247,7 +246,7 @@ pub struct Observations(BTreeMap<u64, (Observation, Duration)>);
 impl Observations {
     /// Records this member's observation, and forgets the peers that it no longer has.
     pub fn set_own(&mut self, own: Observation, now: Duration) {
-        self.0.retain(|id, _| own.links.iter().any(|link| link.peer == *id && !link.is_older));
+        self.0.retain(|id, _| own.links.iter().any(|link| link.peer == *id));
         self.0.insert(own.id, (own, now));
     }
 

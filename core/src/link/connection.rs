@@ -1,6 +1,6 @@
 //! Tracks whether each direction of a peer connection works.
 
-use super::{CONFIRMATION_TIMEOUT, ConnectionId, TWO_WAY, TimeoutScale};
+use super::{CONFIRMATION_TIMEOUT, ConnectionId, TimeoutScale};
 use crate::types::Ticks;
 
 /// A connection that closes sooner than this is treated as a failed dial attempt.
@@ -10,7 +10,6 @@ const STABLE_AFTER: Ticks = Ticks(100);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Connection {
     pub id: ConnectionId,
-    protocol: u64,
     opened_at: Ticks,
     last_received: Option<Ticks>,
     /// Whether data has arrived since the last heartbeat was sent.
@@ -23,16 +22,15 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Creates a connection on which both sides have received data.
-    pub(crate) fn established(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
-        Self { last_received: Some(now), ..Self::accepted(id, protocol, now) }
+    pub(crate) fn established(id: ConnectionId, now: Ticks) -> Self {
+        Self { last_received: Some(now), ..Self::accepted(id, now) }
     }
 
     /// Creates an inbound connection whose handshake response may not have reached the peer yet.
-    pub(crate) fn accepted(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
+    pub(crate) fn accepted(id: ConnectionId, now: Ticks) -> Self {
         let (opened_at, last_confirmed) = (now, now);
         Self {
             id,
-            protocol,
             opened_at,
             last_received: None,
             has_new_data: false,
@@ -53,24 +51,15 @@ impl Connection {
         }
     }
 
-    pub(crate) fn has_heartbeats(&self) -> bool {
-        self.protocol >= TWO_WAY
-    }
-
+    /// Whether data has arrived, which shows that the peer reads from it too.
     pub(crate) fn has_received(&self) -> bool {
         self.last_received.is_some()
     }
 
-    /// Whether the peer reads messages from it.
-    pub(crate) fn can_send(&self) -> bool {
-        self.has_received() && (self.is_dialled() || self.has_heartbeats())
-    }
-
-    /// Whether the peer has recently confirmed delivery. This is assumed if its protocol has no
-    /// heartbeats.
+    /// Whether the peer has recently confirmed delivery.
     pub(crate) fn is_confirmed(&self, now: Ticks, scale: TimeoutScale) -> bool {
         let timeout = scale.ticks(CONFIRMATION_TIMEOUT);
-        self.has_received() && (!self.has_heartbeats() || now.0 - self.last_confirmed.0 < timeout.0)
+        self.has_received() && now.0 - self.last_confirmed.0 < timeout.0
     }
 
     pub(crate) fn is_stable(&self, now: Ticks) -> bool {

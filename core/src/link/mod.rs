@@ -16,9 +16,6 @@
 //! and certificate. Any process, including a running clone, can claim the peer's identity in a
 //! handshake. The cost is that TCP acknowledgments need separate packets.
 //!
-//! A member on release 0.1.0 (protocol 2) sends only on dialed connections, receives only on
-//! accepted ones, and sends no heartbeats.
-//!
 //! Invariants:
 //! - If the peer reads from any open connection, one of those is the route. Connections with
 //!   confirmed delivery take precedence.
@@ -36,7 +33,6 @@ mod timeout_scale;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use core::ops::RangeInclusive;
 
 use self::connection::Connection;
 use self::dial::Dialler;
@@ -44,23 +40,6 @@ use crate::types::Ticks;
 
 pub use self::dial::{HANDSHAKE_TIMEOUT, MAX_BACKOFF, MIN_BACKOFF};
 pub use self::timeout_scale::TimeoutScale;
-
-/// The supported peer protocol versions. Two members use the newest that both support.
-pub const PROTOCOLS: RangeInclusive<u64> = 2..=FRAGMENTS;
-/// The first protocol version with bidirectional connections and heartbeats.
-pub const TWO_WAY: u64 = 3;
-/// The first protocol version with latency probes.
-pub const PROBES: u64 = 4;
-/// The first protocol version with [disk reports](crate::member::DiskReport).
-pub const DISK_REPORTS: u64 = 5;
-/// The first protocol version with checksums, observations, and fragments for bulk messages.
-pub const FRAGMENTS: u64 = 6;
-/// Whether a member with this protocol version can apply auth commands. An older release can never
-/// get past such an entry, so none may be proposed while it is a member.
-#[must_use]
-pub const fn supports_auth(protocol: u64) -> bool {
-    protocol >= TWO_WAY
-}
 
 /// The maximum number of connections to one peer: a current and a draining one in each direction,
 /// and an accepted one that has only completed the handshake.
@@ -90,12 +69,12 @@ pub enum Input {
     Tick(Ticks),
     /// This dial attempt has connected and sent its handshake, and awaits the response.
     Reached(u64),
-    /// The peer accepted the handshake. Holds the attempt and the negotiated protocol version.
-    Dialled(u64, u64),
+    /// The peer accepted the handshake of this attempt.
+    Dialled(u64),
     /// An attempt has failed, for this reason.
     Failed(u64, String),
-    /// An inbound handshake completed. Holds the connection number and the protocol version.
-    Accepted(u64, u64),
+    /// The handshake of the inbound connection with this number has completed.
+    Accepted(u64),
     /// Data arrived on a connection. Report the first arrival, and then one per tick.
     Heard(ConnectionId),
     /// A heartbeat arrived on a connection.
@@ -193,13 +172,13 @@ impl Link {
         match input {
             Input::Tick(ticks) => self.on_tick(ticks, out),
             Input::Reached(attempt) => self.dialler.on_reached(attempt, self.now),
-            Input::Dialled(attempt, protocol) => self.on_dialled(attempt, protocol, out),
+            Input::Dialled(attempt) => self.on_dialled(attempt, out),
             Input::Failed(attempt, reason) => {
                 if self.dialler.is_trying(attempt) {
                     self.fail(reason, out);
                 }
             }
-            Input::Accepted(number, protocol) => self.on_accepted(number, protocol, out),
+            Input::Accepted(number) => self.on_accepted(number, out),
             Input::Heard(id) => {
                 // Only the first arrival on a connection can change the route.
                 if !self.on_received(id) {
@@ -263,16 +242,14 @@ impl Link {
     /// Returns a working connection other than the route. This member sends no bulk data on it.
     #[must_use]
     pub fn spare_route(&self) -> Option<ConnectionId> {
-        let works = |conn: &&Connection| {
-            conn.can_send() && conn.is_confirmed(self.now, self.scale) && !self.is_replaced(conn)
-        };
+        let works =
+            |conn: &&Connection| conn.is_confirmed(self.now, self.scale) && !self.is_replaced(conn);
         self.open.iter().filter(works).map(|conn| conn.id).find(|id| Some(*id) != self.route)
     }
 
     fn send_heartbeats(&mut self, out: &mut Vec<Output>) {
         let heard: Vec<u64> = self.open.iter_mut().filter_map(Connection::take_ack).collect();
-        for conn in self.open.iter().filter(|conn| conn.has_heartbeats() && !self.is_replaced(conn))
-        {
+        for conn in self.open.iter().filter(|conn| !self.is_replaced(conn)) {
             let beat = Beat { name: conn.local_id(), heard: heard.clone() };
             out.push(Output::Beat(conn.id, beat));
         }
@@ -298,28 +275,26 @@ impl Link {
         }
     }
 
-    fn on_dialled(&mut self, attempt: u64, protocol: u64, out: &mut Vec<Output>) {
+    fn on_dialled(&mut self, attempt: u64, out: &mut Vec<Output>) {
         let id = ConnectionId::Dialled(attempt);
         if !self.dialler.is_trying(attempt) {
             return out.push(Output::Close(id));
         }
         self.dialler.on_dialled(self.now);
         // The handshake response proves that both directions work.
-        let connection = Connection::established(id, protocol, self.now);
-        if connection.has_heartbeats() {
-            // The other side uses this connection only when something has arrived on it.
-            out.push(Output::Beat(id, Beat { name: connection.local_id(), heard: Vec::new() }));
-        }
+        let connection = Connection::established(id, self.now);
+        // The other side uses this connection only when something has arrived on it.
+        out.push(Output::Beat(id, Beat { name: connection.local_id(), heard: Vec::new() }));
         self.open.push(connection);
     }
 
-    fn on_accepted(&mut self, number: u64, protocol: u64, out: &mut Vec<Output>) {
+    fn on_accepted(&mut self, number: u64, out: &mut Vec<Output>) {
         let id = ConnectionId::Accepted(number);
         let is_handshake_only = |conn: &Connection| !conn.is_dialled() && !conn.has_received();
         for former in self.open.extract_if(.., |conn| is_handshake_only(conn)) {
             out.push(Output::Close(former.id));
         }
-        self.open.push(Connection::accepted(id, protocol, self.now));
+        self.open.push(Connection::accepted(id, self.now));
         self.dialler.forget_refusals();
         // A peer that dials is up, so dialling it will probably succeed.
         self.dialler.dial_soon(self.now);
@@ -380,9 +355,7 @@ impl Link {
     /// Closes connections that were replaced, once they carry no more messages.
     fn close_replaced(&mut self, out: &mut Vec<Output>) {
         let newer = |conn: &Connection| self.open.iter().filter(|it| it.replaces(conn)).count();
-        let drained = |conn: &Connection| {
-            !conn.has_heartbeats() || conn.is_silent(self.now, self.scale.ticks(DRAIN_TIMEOUT))
-        };
+        let drained = |conn: &Connection| conn.is_silent(self.now, self.scale.ticks(DRAIN_TIMEOUT));
         // In each direction, one replaced connection may keep draining.
         let is_obsolete = |conn: &&Connection| newer(conn) > 1 || newer(conn) == 1 && drained(conn);
         let obsolete: Vec<_> = self.open.iter().filter(is_obsolete).map(|conn| conn.id).collect();
@@ -392,7 +365,7 @@ impl Link {
 
     /// Prefers connections that work, then those that this member has dialled, then the newest.
     fn choose_route(&mut self, out: &mut Vec<Output>) {
-        let usable = self.open.iter().filter(|conn| conn.can_send());
+        let usable = self.open.iter().filter(|conn| conn.has_received());
         let rank = |conn: &&Connection| (conn.is_confirmed(self.now, self.scale), conn.id);
         let best = usable.max_by_key(rank).map(|conn| conn.id);
         if best != self.route {
@@ -403,7 +376,7 @@ impl Link {
 
     fn check_invariants(&self) {
         assert!(self.open.len() <= MAX_CONNECTIONS, "too many connections: {:?}", self.open);
-        let heard = |conn: &&Connection| conn.can_send() && conn.is_confirmed(self.now, self.scale);
+        let heard = |conn: &&Connection| conn.is_confirmed(self.now, self.scale);
         let mut heard = self.open.iter().filter(heard).map(|conn| Some(conn.id)).peekable();
         let reliable = heard.peek().is_none() || heard.any(|conn| conn == self.route);
         assert!(reliable, "unconfirmed route: {:?} of {:?}", self.route, self.open);

@@ -135,8 +135,8 @@ impl Consensus {
     /// Reports the data disk, the WAL's disk and the store's size. Call it before each drain that
     /// has a tick. Otherwise a full or slow disk is not isolated.
     pub fn tick_disks(&mut self, elapsed: Ticks, space: [DiskSpace; 2], in_use: u64) -> DiskOutput {
-        let Member { disks, raft, membership, .. } = &mut self.member;
-        disks.advance(elapsed, |id| membership.has_removed(id));
+        let Member { disks, raft, .. } = &mut self.member;
+        disks.advance(elapsed);
         disks.decide(raft, space, in_use)
     }
 
@@ -146,8 +146,8 @@ impl Consensus {
         self.member.disks.report_for(&self.member.raft, peer)
     }
 
-    /// Passes on a peer's report. `None` means that its release predates reports.
-    pub fn report_peer_disks(&mut self, peer: NodeId, report: Option<DiskReport>) {
+    /// Passes on a peer's report.
+    pub fn report_peer_disks(&mut self, peer: NodeId, report: DiskReport) {
         self.member.disks.on_report(&mut self.member.raft, peer, report);
     }
 

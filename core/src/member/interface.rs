@@ -52,9 +52,8 @@ pub enum Input {
     /// The backend was durably replaced by a snapshot. [`Input::Applied`] has already reported the
     /// replacement of the in-memory store.
     Installed(LogId),
-    /// A member, possibly this one, reported its release. `None` means an early release that does
-    /// not report it.
-    PeerRelease(NodeId, Option<Release>),
+    /// A member, possibly this one, reported its release.
+    PeerRelease(NodeId, Release),
     /// The last connection to this peer has closed.
     Unreachable(NodeId),
 }
@@ -96,9 +95,8 @@ impl fmt::Display for Input {
             Self::ChunkRead { id, chunk } => write!(f, "captured {id}: {chunk}"),
             Self::ChunkWritten { id, outcome } => write!(f, "kept {id}: {outcome}"),
             Self::Installed(snapshot) => write!(f, "installed {snapshot}"),
-            Self::PeerRelease(member, Some(release)) => write!(f, "{member} runs {release}"),
+            Self::PeerRelease(member, release) => write!(f, "{member} runs {release}"),
             Self::Unreachable(member) => write!(f, "{member} is cut off"),
-            Self::PeerRelease(member, None) => write!(f, "{member} runs an early release"),
         }
     }
 }

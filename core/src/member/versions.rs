@@ -5,8 +5,7 @@
 //! observed, and the store decides (`version.rs`).
 //!
 //! Every member must have reported and be responsive, because one that is down may return with an
-//! older release. Quorate's first releases do not report, and would exit on such an entry, so none
-//! is proposed while one of them is a member.
+//! older release.
 
 use alloc::collections::BTreeSet;
 
@@ -38,7 +37,7 @@ impl Default for Versions {
 
 impl Versions {
     /// Records the release that `member` reported.
-    pub(crate) fn note(&mut self, member: NodeId, release: Option<Release>) {
+    pub(crate) fn note(&mut self, member: NodeId, release: Release) {
         self.reported.note(member, release);
     }
 

@@ -103,11 +103,10 @@ impl WriteCapacity {
         Self { left: self.left.min(disk.left(in_use)), ..self }
     }
 
-    /// Suppresses the alarm if `outdated`, meaning that a member runs release 0.1.0, which does not
-    /// support alarms.
+    /// Rejects a write that does not fit without raising the alarm.
     #[must_use]
-    pub const fn among_old_members(self, outdated: bool) -> Self {
-        Self { skips_alarm: self.skips_alarm || outdated, ..self }
+    pub const fn without_alarm(self) -> Self {
+        Self { skips_alarm: true, ..self }
     }
 
     /// Sets the capacity to zero.

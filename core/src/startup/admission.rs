@@ -319,14 +319,6 @@ impl Admission {
         self.on_join_response(&theirs.from).map_err(HandshakeError::PeerStale)
     }
 
-    /// Handles a rejection by a peer on an older release. It sends no evidence, so the member exits
-    /// without recording the rejection, unless it leads others.
-    pub fn on_refusal(&mut self, by: NodeId, reason: RejectReason) {
-        if self.standing.is_none_or(|standing| standing.leadership.is_none()) {
-            self.state = AdmissionState::Rejected(Rejection::new(by, reason));
-        }
-    }
-
     /// Rejects this directory, because its Raft log contradicts that of `leader`.
     pub fn on_divergence(&mut self, leader: NodeId) {
         self.reject(Rejection { has_diverged: true, ..Rejection::new(leader, RejectReason::Copy) });

@@ -26,7 +26,7 @@ pub struct Hello {
     pub to: Identity,
     /// The sender and its data directory.
     pub from: Introduction,
-    /// What the sender has recorded. Older releases send none.
+    /// What the sender has recorded.
     pub evidence: Evidence,
 }
 

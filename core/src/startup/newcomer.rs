@@ -6,7 +6,7 @@
 //!   recorded, by a peer with no Raft state    the peer is bootstrapping too
 //!   recorded, by a peer that has joined       the cluster already exists
 //!   rejected                                  this member had another directory
-//!   unsupported                               the peer's release predates join requests
+//!   unsupported                               the peer serves no join requests, like etcd
 //! ```
 //! Requests repeat until there is a verdict. Before bootstrapping, a member waits until every peer
 //! has responded or proved unreachable, because one that has already participated may simply be
@@ -82,7 +82,7 @@ pub enum JoinReply {
     },
     /// The peer rejects this directory.
     Refused(RejectReason),
-    /// The peer's release does not support join requests.
+    /// The peer does not serve join requests, for example because it still runs etcd.
     CannotTell,
 }
 

@@ -103,12 +103,12 @@ use self::rows::{Position, Tally};
 use self::v2::V2Keys;
 use self::versions::Version;
 use crate::api::etcdserverpb::{AlarmMember, AlarmType, Member, ResponseHeader};
-use crate::api::{Method, RequestError, Subject, Unavailable, short_header};
+use crate::api::{Method, RequestError, Subject, short_header};
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;
 use crate::types::{ClusterId, LeaseId, LogId, NodeId};
-use crate::version::{ClusterVersion, Releases};
+use crate::version::ClusterVersion;
 
 /// The state that the log replicates.
 #[derive(Clone)]
@@ -253,7 +253,7 @@ impl Store {
     #[must_use]
     pub fn facts(&self) -> Vec<Fact> {
         let leases = self.leases().map(|(id, span)| Fact::LeaseGranted(id, span));
-        let version = self.needs_versions().then(|| Fact::Version(self.version()));
+        let version = self.version.is_set().then(|| Fact::Version(self.version()));
         iter::once(Fact::Restored)
             .chain(self.cluster.facts())
             .chain(version)
@@ -298,21 +298,6 @@ impl Store {
     #[must_use]
     pub fn version(&self) -> ClusterVersion {
         self.version.current()
-    }
-
-    /// Whether reading the log and the store requires support for cluster versions.
-    #[must_use]
-    pub fn needs_versions(&self) -> bool {
-        self.version.is_set()
-    }
-
-    /// Checks whether an entry that requires cluster version support may be proposed. After the
-    /// first one, older members are locked out anyway, so this passes even if members are down.
-    pub fn may_require_versions(&self, known: &Releases) -> Result<(), Unavailable> {
-        if self.needs_versions() {
-            return Ok(());
-        }
-        known.can_read_versions(self.members().iter().map(|member| NodeId(member.id)))
     }
 
     /// Returns the index of the last v2 change.

@@ -30,13 +30,13 @@ impl Rig {
     }
 
     /// Waits for the link to dial, and completes the connection.
-    pub fn dial(&mut self, protocol: u64) -> ConnectionId {
+    pub fn dial(&mut self) -> ConnectionId {
         let Some(Output::Dial { attempt, .. }) = self.pass(2 * SECOND).pop() else {
             panic!("it does not dial")
         };
         self.step(Input::Reached(attempt));
         expect_eq!(
-            route(&self.step(Input::Dialled(attempt, protocol))),
+            route(&self.step(Input::Dialled(attempt))),
             Some(Dialled(attempt)),
             "the route after dialing"
         );
@@ -83,11 +83,11 @@ pub fn world(seed: u64) {
             (0, _) => {
                 accepted += 1;
                 open.push(Accepted(accepted));
-                Input::Accepted(accepted, 2 + random.below(2))
+                Input::Accepted(accepted)
             }
             (1, _) if attempt > 0 => {
                 open.push(Dialled(attempt));
-                Input::Dialled(std::mem::take(&mut attempt), 2 + random.below(2))
+                Input::Dialled(std::mem::take(&mut attempt))
             }
             (2, _) if attempt > 0 => Input::Failed(std::mem::take(&mut attempt), "refused".into()),
             (3, _) if attempt > 0 => Input::Reached(attempt),
@@ -131,7 +131,7 @@ pub fn world(seed: u64) {
 fn check_closed(input: &Input, closed: &[ConnectionId], heard: &mut Vec<ConnectionId>) {
     match *input {
         Input::Heard(id) | Input::Beat(id, _) => heard.push(id),
-        Input::Dialled(attempt, _) if !closed.contains(&Dialled(attempt)) => {
+        Input::Dialled(attempt) if !closed.contains(&Dialled(attempt)) => {
             heard.push(Dialled(attempt));
         }
         _ => {}

@@ -112,8 +112,8 @@ fn sentences() {
             Some(Progress { is_active: true, missing: 9, missing_ms: 9000 });
     });
     case("an older release", 3, &[1], |it| {
-        it.0.pop();
-        it.0[0].links[1].is_older = true;
+        it.0[0].release = "0.6.0".into();
+        it.0[1].release = "0.6.0".into();
     });
     case("an alarm that one member has not applied", 3, &[3], |it| {
         (it.0[0].applied, it.0[0].alarms) = (1, vec![AlarmMember { member_id: 2, alarm: 2 }]);

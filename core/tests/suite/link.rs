@@ -1,9 +1,7 @@
 //! Peer connections.
 
 use quorate_core::link::ConnectionId::{Accepted, Dialled};
-use quorate_core::link::{
-    Input, Link, LinkNotice, MAX_BACKOFF, MIN_BACKOFF, Output, TWO_WAY, TimeoutScale,
-};
+use quorate_core::link::{Input, Link, LinkNotice, MAX_BACKOFF, MIN_BACKOFF, Output, TimeoutScale};
 use quorate_core::types::Ticks;
 use quorate_testkit::link::{Rig, SECOND, closed, route, world};
 
@@ -22,7 +20,7 @@ fn an_undialable_peer_is_reached_over_its_inbound_connection() {
     ));
     let refused = rig.step(Input::Failed(1, "refused".into()));
     assert_eq!(notices(&refused), [&LinkNotice::Unreached { address: 0, why: "refused".into() }]);
-    rig.step(Input::Accepted(1, TWO_WAY));
+    rig.step(Input::Accepted(1));
     assert_eq!(route(&rig.step(Input::Heard(Accepted(1)))), Some(Accepted(1)));
     let mut out = rig.pass(5);
     for _ in 0..10 {
@@ -39,23 +37,10 @@ fn an_undialable_peer_is_reached_over_its_inbound_connection() {
 }
 
 #[test]
-fn a_first_release_peer_gets_messages_only_on_outbound_connections() {
-    let mut rig = Rig::new();
-    rig.step(Input::Accepted(1, 2));
-    assert_eq!(rig.step(Input::Heard(Accepted(1))), []);
-    let dialled = rig.dial(2);
-    let quiet = rig.pass(60 * SECOND);
-    assert_eq!(quiet, [], "heartbeats are neither sent nor expected");
-    rig.step(Input::Accepted(2, 2));
-    assert_eq!(closed(&rig.step(Input::Heard(Accepted(2)))), [Accepted(1)]);
-    assert_eq!(route(&rig.step(Input::Broken(dialled, "closed".into()))), None);
-}
-
-#[test]
 fn inbound_connections_get_no_messages_while_the_peer_url_is_reachable() {
     let mut rig = Rig::new();
-    let dialled = rig.dial(TWO_WAY);
-    let mut out = rig.step(Input::Accepted(1, TWO_WAY));
+    let dialled = rig.dial();
+    let mut out = rig.step(Input::Accepted(1));
     for _ in 0..10 {
         out.extend(rig.beat(Accepted(1), &[Accepted(1)]));
         out.extend(rig.beat(dialled, &[dialled]));
@@ -66,10 +51,10 @@ fn inbound_connections_get_no_messages_while_the_peer_url_is_reachable() {
 #[test]
 fn a_handshake_alone_does_not_replace_a_connection() {
     let mut rig = Rig::new();
-    rig.step(Input::Accepted(1, TWO_WAY));
+    rig.step(Input::Accepted(1));
     rig.step(Input::Heard(Accepted(1)));
     for half_open in 2..50 {
-        let out = rig.step(Input::Accepted(half_open, TWO_WAY));
+        let out = rig.step(Input::Accepted(half_open));
         assert_eq!(route(&out), None, "messages stay where they are heard");
         assert!(!closed(&out).contains(&Accepted(1)));
         assert_eq!(closed(&out).len(), usize::from(half_open > 2), "one half-open is kept");
@@ -81,8 +66,8 @@ fn a_handshake_alone_does_not_replace_a_connection() {
 #[test]
 fn messages_are_rerouted_when_the_peer_stops_receiving_them() {
     let mut rig = Rig::new();
-    let dialled = rig.dial(TWO_WAY);
-    rig.step(Input::Accepted(1, TWO_WAY));
+    let dialled = rig.dial();
+    rig.step(Input::Accepted(1));
     rig.step(Input::Heard(Accepted(1)));
     for _ in 0..9 {
         assert_eq!(route(&rig.beat(dialled, &[dialled, Accepted(1)])), None);
@@ -118,7 +103,7 @@ fn backoff_grows_and_resets_after_a_stable_connection() {
     };
     let pauses = attempts(&mut rig);
     assert_eq!(pauses[1..], [5, 10, 15, 15, 15, 15, 15]);
-    let dialled = rig.dial(2);
+    let dialled = rig.dial();
     assert_eq!(notices(&rig.pass(2 * SECOND)), [&LinkNotice::Reached]);
     let lost = rig.step(Input::Broken(dialled, "closed".into()));
     assert_eq!(notices(&lost), [&LinkNotice::Lost("closed".into())]);
@@ -145,7 +130,7 @@ fn a_member_redials_each_address_within_200_ms() {
 fn using_an_inbound_connection_is_reported_only_after_the_dial_fails() {
     let mut rig = Rig::new();
     rig.step(Input::Tick(Ticks(1)));
-    rig.step(Input::Accepted(1, TWO_WAY));
+    rig.step(Input::Accepted(1));
     rig.step(Input::Heard(Accepted(1)));
     assert_eq!(notices(&rig.pass(2 * SECOND)), [] as [&LinkNotice; 0]);
     rig.step(Input::Failed(1, "refused".into()));
@@ -168,7 +153,7 @@ fn backoff_grows_while_connections_are_short_lived() {
         };
         pauses.push(pause);
         rig.step(Input::Reached(attempt));
-        rig.step(Input::Dialled(attempt, TWO_WAY));
+        rig.step(Input::Dialled(attempt));
         rig.step(Input::Heard(Dialled(attempt)));
         rig.pass(SECOND / 2);
         rig.step(Input::Broken(Dialled(attempt), "closed".into()));
@@ -179,7 +164,7 @@ fn backoff_grows_while_connections_are_short_lived() {
 #[test]
 fn heartbeats_are_sent_once_a_second_for_any_tick_size() {
     let mut rig = Rig::new();
-    let dialled = rig.dial(TWO_WAY);
+    let dialled = rig.dial();
     for step in [1, 2, 5, 10] {
         let mut beats = 0;
         for _ in 0..10 * SECOND / step {
@@ -202,13 +187,13 @@ fn a_handshake_without_a_response_times_out() {
     assert!(
         matches!(notices(&out)[..], [LinkNotice::Unreached { why, .. }] if why.contains("no handshake"))
     );
-    assert_eq!(closed(&rig.step(Input::Dialled(1, TWO_WAY))), [Dialled(1)], "too late");
+    assert_eq!(closed(&rig.step(Input::Dialled(1))), [Dialled(1)], "too late");
 }
 
 #[test]
 fn a_peer_that_does_not_dial_is_reported_once() {
     let mut rig = Rig::new();
-    let dialled = rig.dial(TWO_WAY);
+    let dialled = rig.dial();
     let out: Vec<Output> = (0..30).flat_map(|_| rig.beat(dialled, &[dialled])).collect();
     assert_eq!(notices(&out), [&LinkNotice::OneWay]);
 }
@@ -263,7 +248,7 @@ fn a_peer_is_down_once_no_connection_is_open_and_all_its_addresses_refuse() {
         link.refused(attempt, "refused".into(), &mut Vec::new())
     };
     let (link, out) = (&mut Link::new(2, TimeoutScale::default()), &mut Vec::new());
-    link.step(Input::Accepted(1, TWO_WAY), out);
+    link.step(Input::Accepted(1), out);
     assert_eq!([refuse(link), refuse(link)], [false; 2], "a connection is open");
     link.step(Input::Broken(Accepted(1), "closed".into()), out);
     assert_eq!([refuse(link), refuse(link), refuse(link)], [false, true, true]);
@@ -273,7 +258,7 @@ fn a_peer_is_down_once_no_connection_is_open_and_all_its_addresses_refuse() {
     link.step(Input::Failed(attempt, "timed out".into()), out);
     assert_eq!([refuse(link), refuse(link)], [false, true], "a timeout is not a refusal");
 
-    link.step(Input::Accepted(2, TWO_WAY), out);
+    link.step(Input::Accepted(2), out);
     link.step(Input::Broken(Accepted(2), "closed".into()), out);
     assert_eq!([refuse(link), refuse(link)], [false, true], "the peer was up in between");
 }
@@ -281,7 +266,7 @@ fn a_peer_is_down_once_no_connection_is_open_and_all_its_addresses_refuse() {
 #[test]
 fn a_dead_connection_does_not_make_an_unreachable_peer_active() {
     let mut rig = Rig::new();
-    let dialled = rig.dial(TWO_WAY);
+    let dialled = rig.dial();
     rig.pass(4 * SECOND);
     assert_eq!(notices(&rig.step(Input::Failed(2, "timed out".into()))).len(), 1);
     assert!(notices(&rig.pass(2 * SECOND)).is_empty());
@@ -306,7 +291,7 @@ fn the_handshake_timeout_grows_with_the_election_timeout_and_never_shrinks() {
 #[test]
 fn the_inbound_connection_is_a_spare_route_once_it_works() {
     let (mut link, mut out) = (Link::new(1, TimeoutScale::default()), Vec::new());
-    for input in [Input::Tick(Ticks(1)), Input::Dialled(1, TWO_WAY), Input::Accepted(1, TWO_WAY)] {
+    for input in [Input::Tick(Ticks(1)), Input::Dialled(1), Input::Accepted(1)] {
         link.step(input, &mut out);
         assert_eq!(link.spare_route(), None);
     }

@@ -6,11 +6,11 @@ use quorate_core::api::etcdserverpb::compare::CompareResult;
 use quorate_core::api::etcdserverpb::downgrade_request::DowngradeAction;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
-    AlarmRequest, CompactionRequest, Compare, DowngradeRequest, Member, PutRequest, RangeRequest,
-    RangeResponse, RequestOp, TxnRequest,
+    CompactionRequest, Compare, DowngradeRequest, Member, PutRequest, RangeRequest, RangeResponse,
+    RequestOp, TxnRequest,
 };
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::wire::{self, AuthCommand, Command};
+use quorate_core::api::wire::{self, Command};
 use quorate_core::api::{Credentials, Method, RequestError, Response as Applied, Unavailable};
 use quorate_core::member::View;
 use quorate_core::raft::{Entry, RoleKind};
@@ -25,17 +25,10 @@ use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{
     Index, LeaseCounts, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term,
 };
-use quorate_core::version::{Release, Releases};
 use quorate_testkit::store::harness::Node;
 
 /// A ready member of a healthy cluster.
-const READY: MemberState = MemberState {
-    ready: true,
-    has_leader: true,
-    outdated: false,
-    learner: false,
-    versions: Ok(()),
-};
+const READY: MemberState = MemberState { ready: true, has_leader: true, learner: false };
 pub(crate) const LIMITS: Limits =
     Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 
@@ -469,25 +462,6 @@ fn each_member_limits_its_own_clients_and_applies_what_others_let_through() {
     );
 }
 
-#[test]
-fn requests_that_would_stop_a_first_release_member_are_rejected() {
-    let state = |outdated| MemberState { outdated, ..READY };
-    for (request, is_new) in [
-        (puts(128), false),
-        (puts(129), true),
-        (large(1_500_000), false),
-        (large(MAX_REQUEST_BYTES), true),
-        (Request::Auth(AuthCommand::default()), true),
-        (Request::Alarm(AlarmRequest::default()), true),
-    ] {
-        for call in [Call::of_client(request.clone()), Call { caller: Caller::System, request }] {
-            let rejected = Admission::Refuse(Unavailable::OldMember);
-            assert_eq!(call.admission(state(false)), Admission::Enter);
-            assert_eq!(call.admission(state(true)) == rejected, is_new);
-        }
-    }
-}
-
 /// Routes a downgrade request, and returns the command that it proposes, if any.
 fn route_downgrade(
     store: &Store,
@@ -551,27 +525,6 @@ fn only_downgrade_state_changes_are_proposed() {
 }
 
 #[test]
-fn a_downgrade_requires_support_from_every_member() {
-    let call = |action: DowngradeAction| {
-        let request = DowngradeRequest { action: action.into(), version: "3.5".to_owned() };
-        Call::of_client(Request::Downgrade(request))
-    };
-    let admission = |releases: &[(u64, Option<Release>)]| {
-        let mut known = Releases::default();
-        releases.iter().for_each(|(member, release)| known.note(NodeId(*member), *release));
-        let versions = known.can_read_versions([NodeId(1), NodeId(2)].into_iter());
-        let state = MemberState { versions, ..READY };
-        assert_eq!(call(DowngradeAction::Validate).admission(state), Admission::Enter);
-        assert_eq!(call(DowngradeAction::Cancel).admission(state), Admission::Enter);
-        call(DowngradeAction::Enable).admission(state)
-    };
-    let new = Some(Release::FIRST);
-    assert_eq!(admission(&[(1, new), (2, new)]), Admission::Enter);
-    assert_eq!(admission(&[(1, new), (2, None)]), Admission::Refuse(Unavailable::OldMember));
-    assert_eq!(admission(&[(1, new)]), Admission::Refuse(Unavailable::UnknownRelease));
-}
-
-#[test]
 fn a_member_over_quota_raises_its_alarm_once_and_rejects_writes() {
     let mut store = store(&[]);
     let quota = |store: &Store| WriteCapacity::new(Some(1000), store, NodeId(1));
@@ -590,9 +543,8 @@ fn a_member_over_quota_raises_its_alarm_once_and_rejects_writes() {
     assert_eq!(rejected, Err(RequestError::NoSpace.into()), "whatever became of the alarm");
     let again = |quota| route(large(1000)).unwrap().consensus_request(id(4), quota, &LIMITS).err();
     assert_eq!(again(quota(&store)), Some(RequestError::NoSpace));
-    // A member of the first release would stop on the alarm entry.
     let before = WriteCapacity::new(Some(0), &Store::new(), NodeId(1));
-    assert_eq!(again(before.among_old_members(true)), Some(RequestError::NoSpace));
+    assert_eq!(again(before.without_alarm()), Some(RequestError::NoSpace));
     let mut delete = route(Request::DeleteRange(Default::default())).unwrap();
     assert_ne!(delete.consensus_request(id(5), before, &LIMITS).err(), Some(RequestError::NoSpace));
 }
@@ -611,7 +563,7 @@ fn a_value_kept_by_ignore_value_counts_toward_quota_and_queue_limits() {
         ..Default::default()
     };
     let nested = otherwise(Op::RequestTxn(otherwise(Op::RequestPut(keeps("a")))));
-    let quota = WriteCapacity::new(Some(20_000), &node.store, NodeId(1)).among_old_members(true);
+    let quota = WriteCapacity::new(Some(20_000), &node.store, NodeId(1)).without_alarm();
     for (request, is_large) in [
         (Request::Put(keeps("a")), true),
         (Request::Txn(nested), true),

@@ -94,20 +94,14 @@ async fn downgrade_lowers_the_cluster_version_until_canceled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn downgrade_is_rejected_while_a_members_release_is_unknown() {
+async fn a_downgrade_can_be_enabled_while_a_member_is_down() {
     let mut members = started(&[]);
     members[2].stop("TERM");
     members[0].stop("TERM");
     members[0].run();
     let client = ["quorate", "ctl"];
     let (code, text) = run(&client, &members[0], "downgrade enable 3.5");
-    assert_eq!(code, Some(1));
-    assert!(text.contains("its release is not known: start it, or remove it"), "{text}");
-    assert_eq!(members[0].get("/version").1, BEFORE);
+    assert_eq!(code, Some(0), "{text}");
     members[2].run();
-    let begun = "Downgrade enable success, cluster version 3.6".to_owned();
-    wait("a downgrade", || {
-        (run(&client, &members[0], "downgrade enable 3.5").1 == begun).then_some(())
-    });
     wait_for_version(&members, DURING);
 }

@@ -1,10 +1,13 @@
 //! Peer connections: the handshake, invalid messages, and reconnection.
 
+use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::Mutex;
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
+use crc32c::crc32c;
 use tonic::transport::Endpoint;
 
 use crate::common::cluster::{put_with_retry, start_all, started};
@@ -12,37 +15,57 @@ use crate::common::etcdserverpb::kv_client::KvClient;
 use crate::common::ports::free_port;
 use crate::common::proxy::Proxy;
 use crate::common::writers::Writers;
-use crate::common::{Client, SOON, Server, http_get, wait};
+use crate::common::{Client, SOON, Server, http_get, quorate, wait};
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::raft::{self, Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
+/// The remedy for a peer that supports only older protocol versions.
+const UPGRADE: &str = "upgrade through 0.6.0, or stop all members once";
+
 /// The handshake that opens a peer connection.
-struct Handshake {
+#[derive(Clone)]
+pub(crate) struct Handshake {
     cluster: u64,
     from: u64,
     to: u64,
-    protocol: u64,
+    /// The sender's data directory and start.
+    directory: String,
+    versions: &'static str,
+    pub feature_level: u64,
 }
 
 impl Handshake {
-    /// Sends the handshake to a peer URL, as release 0.1.0 does. Returns the connection and the
-    /// response head.
-    fn send(&self, url: &str) -> (TcpStream, String) {
-        self.send_with(url, "")
+    /// Returns the handshake that the running process of `from` sends to `to`, as 0.6.0 writes it.
+    pub(crate) async fn between(from: &Server, to: &Server) -> Self {
+        let identity = fs::read_to_string(from.data.join("member/identity")).unwrap();
+        let own = identity.lines().find_map(|line| line.strip_prefix("own ")).unwrap();
+        let from = from.client().await.status().await.unwrap().header.unwrap();
+        let to = to.client().await.status().await.unwrap().header.unwrap();
+        Self {
+            cluster: to.cluster_id,
+            from: from.member_id,
+            to: to.member_id,
+            directory: own.split(' ').take(3).collect::<Vec<_>>().join("."),
+            versions: "2-6",
+            feature_level: 1,
+        }
     }
 
-    /// Like `send`, with extra headers.
-    fn send_with(&self, url: &str, headers: &str) -> (TcpStream, String) {
+    /// Sends the handshake to a peer URL. Returns the connection and the response head.
+    pub(crate) fn send(&self, url: &str) -> (TcpStream, String) {
         let address = url.strip_prefix("http://").unwrap();
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(SOON)).unwrap();
-        let Self { cluster, from, to, protocol } = self;
+        let Self { cluster, from, to, directory, versions, feature_level } = self;
         write!(
             stream,
-            "GET /quorate/peer HTTP/1.1\r\nHost: {address}\r\nConnection: Upgrade\r\nUpgrade: \
-             quorate-peer\r\nquorate-cluster: {cluster:x}\r\nquorate-from: {from:x}\r\nquorate-to: \
-             {to:x}\r\nquorate-protocol: {protocol:x}\r\n{headers}\r\n"
+            "GET /quorate/peer HTTP/1.1\r\nHost: {address}\r\nConnection: Upgrade\r\n\
+             Upgrade: quorate-peer\r\nquorate-cluster: {cluster:x}\r\nquorate-from: {from:x}\r\n\
+             quorate-to: {to:x}\r\nquorate-protocol: 2\r\nquorate-versions: {versions}\r\n\
+             quorate-directory: {directory}\r\nquorate-joined: 1\r\n\
+             quorate-evidence: voters= cut-off=\r\nquorate-release: 3.6\r\n\
+             quorate-feature-level: {feature_level}\r\n\r\n"
         )
         .unwrap();
         let mut head = Vec::new();
@@ -59,7 +82,28 @@ impl Handshake {
 fn rest(mut stream: TcpStream) -> String {
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).unwrap();
-    String::from_utf8(rest).unwrap()
+    String::from_utf8_lossy(&rest).into_owned()
+}
+
+/// Whether the other side keeps the connection open for 300 ms, whatever it sends.
+fn stays_open(stream: &mut TcpStream) -> bool {
+    let begin = Instant::now();
+    stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    while begin.elapsed() < Duration::from_millis(300) {
+        match stream.read(&mut [0; 4096]) {
+            Ok(0) => return false,
+            Ok(_) => {}
+            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
+        }
+    }
+    stream.set_read_timeout(Some(SOON)).unwrap();
+    true
+}
+
+/// Frames `content`. The first word of the header has its length, and the marks of a control frame.
+fn frame(first_word: u32, content: &[u8]) -> Vec<u8> {
+    let covered = [first_word, crc32c(content)].map(u32::to_be_bytes).concat();
+    [&covered[..], &crc32c(&covered).to_be_bytes(), content].concat()
 }
 
 /// Starts three members and kills the last. Also returns a client of the first, and the handshake
@@ -67,11 +111,8 @@ fn rest(mut stream: TcpStream) -> String {
 async fn without_one() -> (Vec<Server>, Client, Handshake) {
     let mut members = started(&[]);
     let client = members[0].client().await;
-    let to = client.status().await.unwrap().header.unwrap();
-    let from = members[2].client().await.status().await.unwrap().header.unwrap();
+    let handshake = Handshake::between(&members[2], &members[0]).await;
     members[2].kill();
-    let handshake =
-        Handshake { cluster: to.cluster_id, from: from.member_id, to: to.member_id, protocol: 2 };
     (members, client, handshake)
 }
 
@@ -91,13 +132,15 @@ async fn invalid_handshakes_are_rejected_with_a_reason() {
         stream.read_exact(&mut body).unwrap();
         assert_eq!(String::from_utf8(body).unwrap(), text);
     };
-    let Handshake { cluster, from, to, protocol } = handshake;
-    let build = |cluster, from, to, protocol| Handshake { cluster, from, to, protocol };
-    assert_rejected(build(cluster ^ 1, from, to, protocol), "412", "cluster ID mismatch");
-    assert_rejected(build(cluster, from, from, protocol), "412", "this is member ");
-    assert_rejected(build(cluster, to, to, protocol), "412", &NodeId(to).to_string());
-    let older = "this member supports Quorate peer protocol 2 to 6, not 1";
-    assert_rejected(build(cluster, from, to, 1), "412", older);
+    let Handshake { cluster, from, to, .. } = handshake;
+    let build = |cluster, from, to| Handshake { cluster, from, to, ..handshake.clone() };
+    assert_rejected(build(cluster ^ 1, from, to), "412", "cluster ID mismatch");
+    assert_rejected(build(cluster, from, from), "412", "this is member ");
+    assert_rejected(build(cluster, to, to), "503", "another process is already running");
+    let newer = Handshake { versions: "7-8", ..handshake.clone() };
+    assert_rejected(newer, "412", "this member supports Quorate peer protocol 6, not 7 to 8");
+    let unidentified = Handshake { directory: String::new(), ..handshake.clone() };
+    assert_rejected(unidentified, "400", "invalid handshake: malformed quorate-directory");
     assert!(members[0].log().contains("cluster ID mismatch"));
 
     let channel = Endpoint::from_shared(url.clone()).unwrap().connect().await.unwrap();
@@ -120,16 +163,37 @@ async fn silent_connections_are_evicted_for_real_peers() {
 }
 
 #[tokio::test]
-async fn removed_member_of_the_first_release_no_longer_blocks_features() {
-    let (members, _, handshake) = without_one().await;
-    assert!(handshake.send(&members[0].peer_url).1.starts_with("HTTP/1.1 101 "));
-    let add_role = || members[0].post("/v3/auth/role/add", r#"{"name":"r"}"#).1;
-    wait("the refusal", || add_role().contains("0.1.0").then_some(()));
-    let remove = format!(r#"{{"ID":"{}"}}"#, handshake.from);
-    wait("the removal", || {
-        (members[1].post("/v3/cluster/member/remove", &remove).0 == 200).then_some(())
+async fn an_old_release_that_dials_gets_the_remedy_which_is_logged_once() {
+    let (members, client, handshake) = without_one().await;
+    for versions in ["2-4", "2-5", "2-5"] {
+        let (mut stream, head) =
+            Handshake { versions, ..handshake.clone() }.send(&members[0].peer_url);
+        assert!(head.starts_with("HTTP/1.1 412 "), "{head}");
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+        let mut body = vec![0; length.parse().unwrap()];
+        stream.read_exact(&mut body).unwrap();
+        let text = String::from_utf8(body).unwrap();
+        assert!(text.contains(UPGRADE), "{text}");
+    }
+    wait("the warning", || members[0].log().contains(UPGRADE).then_some(()));
+    put_with_retry(&client, "still", "there").await;
+    assert_eq!(members[0].log().matches(UPGRADE).count(), 1);
+}
+
+#[tokio::test]
+async fn an_old_release_that_is_dialed_is_logged_once_and_shown_in_the_status() {
+    let (members, _, _) = without_one().await;
+    let text = "this member supports Quorate peer protocol 2 to 5, not 6";
+    let response = format!("HTTP/1.1 412 No\r\nContent-Length: {}\r\n\r\n{text}", text.len());
+    let dials = impostor(&members[2].peer_url, response);
+    wait("the warning", || members[0].log().contains(UPGRADE).then_some(()));
+    wait("more dials", || (dials.load(Ordering::Relaxed) >= 8).then_some(()));
+    assert_eq!(members[0].log().matches(UPGRADE).count(), 1);
+    let status = ["ctl", "status", "-w", "json", "--endpoints", &members[0].client_url];
+    wait("the diagnosis", || {
+        let output = quorate().args(status).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).contains("old_release").then_some(())
     });
-    wait("the refusal to end", || (!add_role().contains("0.1.0")).then_some(()));
 }
 
 #[tokio::test]
@@ -149,11 +213,11 @@ async fn invalid_message_closes_the_stream_with_a_reason() {
             &Envelope { from: NodeId(from), to: NodeId(handshake.to), term, message },
             &mut bytes,
         );
-        [u32::try_from(bytes.len()).unwrap().to_be_bytes().to_vec(), bytes].concat()
+        frame(u32::try_from(bytes.len()).unwrap(), &bytes)
     };
-    let too_large = close_reason(&[0xff; 9]);
-    assert!(too_large.contains("a peer message of 4294967295 bytes"), "{too_large}");
-    let garbage = close_reason(&[0, 0, 0, 3, 0xff, 0xff, 0xff]);
+    let too_large = close_reason(&frame(0x7fff_ffff, &[]));
+    assert!(too_large.contains("a peer message of 2147483647 bytes"), "{too_large}");
+    let garbage = close_reason(&frame(3, &[0xff; 3]));
     assert!(garbage.contains("invalid peer message"), "{garbage}");
     let other = close_reason(&framed(handshake.from ^ 1));
     assert!(other.contains("wrong sender or recipient"), "{other}");
@@ -162,35 +226,26 @@ async fn invalid_message_closes_the_stream_with_a_reason() {
     // A valid stream stays open, even if it pauses within a length prefix.
     let (mut stream, _) = handshake.send(&members[0].peer_url);
     stream.write_all(&[framed(handshake.from), vec![0]].concat()).unwrap();
-    stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
-    let silence = stream.read(&mut [0]).unwrap_err();
-    assert_eq!(silence.kind(), ErrorKind::WouldBlock, "the stream was ended");
+    assert!(stays_open(&mut stream), "the stream was closed");
     // A new handshake alone does not replace it, since the peer may have abandoned that attempt.
     let (mut newer, _) = handshake.send(&members[0].peer_url);
-    let silence = stream.read(&mut [0]).unwrap_err();
-    assert_eq!(silence.kind(), ErrorKind::WouldBlock, "a handshake alone closed the stream");
-    // The first message on the new connection closes the old one.
+    assert!(stays_open(&mut stream), "a handshake alone closed the stream");
+    // After the first message on the new connection, the old one drains and closes.
     newer.write_all(&framed(handshake.from)).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
-    let end = stream.read(&mut [0]);
-    assert!(end.as_ref().is_ok_and(|bytes| *bytes == 0), "the older stream is open: {end:?}");
+    wait("the old stream to close", || (!stays_open(&mut stream)).then_some(()));
     put_with_retry(&client, "still", "there").await;
 }
 
 #[tokio::test]
 async fn member_responds_on_the_connection_that_its_peer_opened() {
     let (members, _, handshake) = without_one().await;
-    let (mut stream, head) = handshake.send_with(&members[0].peer_url, "quorate-versions: 2-3\r\n");
-    assert!(head.to_lowercase().contains("quorate-versions: 2-6"), "{head}");
+    let (mut stream, head) = handshake.send(&members[0].peer_url);
+    assert!(head.to_lowercase().contains("quorate-versions: 6-6"), "{head}");
     // Send a heartbeat frame with this side's ID for the connection.
-    stream.write_all(&[&0x8000_0008_u32.to_be_bytes()[..], &[7; 8]].concat()).unwrap();
-    let mut first = [0; 4];
-    stream.read_exact(&mut first).unwrap();
-    // A 0.1.0 peer receives nothing on its own connection, except the reason for closing it.
-    let (mut older, _) = handshake.send(&members[0].peer_url);
-    older.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    let silence = older.read(&mut [0]).unwrap_err();
-    assert_eq!(silence.kind(), ErrorKind::WouldBlock);
+    stream.write_all(&frame(0x8000_0008, &[7; 8])).unwrap();
+    let mut header = [0; 12];
+    stream.read_exact(&mut header).unwrap();
+    assert_eq!(header[8..], crc32c(&header[..8]).to_be_bytes());
 }
 
 /// This happens where DNS publishes only ready members.
@@ -259,17 +314,22 @@ async fn dropped_connections_recover_without_losing_writes() {
 }
 
 /// Starts a fake peer that responds to every handshake with these bytes, and disconnects.
-fn impostor(url: &str, response: String) {
+/// Returns the number of handshakes.
+fn impostor(url: &str, response: String) -> Arc<AtomicUsize> {
     let listener = TcpListener::bind(url.strip_prefix("http://").unwrap()).unwrap();
+    let dials = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&dials);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
             let mut head = [0; 4096];
             if stream.read(&mut head).is_ok_and(|bytes| bytes > 0) {
                 stream.write_all(response.as_bytes()).ok();
+                counter.fetch_add(1, Ordering::Relaxed);
             }
         }
     });
+    dials
 }
 
 #[test]
@@ -279,7 +339,7 @@ fn failed_handshake_is_logged_with_its_reason() {
     for (response, logged) in [
         (status_line("412 No\r\nContent-Length: 9\r\n\r\ntoo young"), "Failed: too young"),
         (status_line("200 OK\r\nContent-Length: 5\r\n\r\nhello"), "200 OK: hello"),
-        (switches("quorate-peer\r\n\r\nsay it again"), "cannot connect to peer: say it again"),
+        (switches("quorate-peer\r\nquorate-versions: 6-6\r\n\r\n"), "quorate-directory is missing"),
         (switches("other\r\n\r\n"), "101 Switching Protocols"),
         ("what?\r\n\r\n".to_owned(), "invalid HTTP version parsed"),
     ] {

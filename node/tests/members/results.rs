@@ -1,8 +1,5 @@
 //! Results and log messages that deployment tools expect from etcd.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
-
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::{
@@ -16,6 +13,7 @@ use crate::common::etcd::{Etcd, free_address};
 use crate::common::watch::{Stream, from, prefix};
 use crate::common::{Client, SOON, Server, wait};
 use crate::membership::{grow, id_of};
+use crate::peers::Handshake;
 
 fn put(key: &'static str, lease: i64) -> RequestOp {
     let put = PutRequest {
@@ -103,33 +101,19 @@ async fn a_transaction_may_put_and_delete_a_key_as_in_etcd() {
     }
 }
 
-/// Sends `to` the handshake of release 0.2.0, as member `id`. Returns the status line.
-async fn handshake_as_old_release(id: &str, to: &Server) -> String {
-    let header = to.client().await.status().await.unwrap().header.unwrap();
-    let (cluster, member) = (header.cluster_id, header.member_id);
-    let mut stream = TcpStream::connect(to.peer_url.strip_prefix("http://").unwrap()).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
-    let request = format!(
-        "GET /quorate/peer HTTP/1.1\r\nHost: peer\r\nConnection: Upgrade\r\n\
-         Upgrade: quorate-peer\r\nquorate-cluster: {cluster:x}\r\nquorate-from: {id}\r\n\
-         quorate-to: {member:x}\r\nquorate-protocol: 2\r\nquorate-versions: 2-4\r\n\
-         quorate-release: 3.6\r\n\r\n"
-    );
-    stream.write_all(request.as_bytes()).unwrap();
-    BufReader::new(stream).lines().next().unwrap().unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_txn_that_repeats_a_key_waits_for_the_upgrade_and_then_excludes_older_members() {
     let mut members = started(&[]);
     let replace = || txn(vec![delete("k", "\0"), put("k", 0)]);
-    let (mut client, id) = (members[0].client().await, id_of(&members[2]).await);
+    let mut client = members[0].client().await;
     put_with_retry(&client, "k", "old").await;
+    let mut older = Handshake::between(&members[2], &members[0]).await;
+    older.feature_level = 0;
     members[2].kill();
     // A handshake of the killed process may still be in the member's queue, and override ours.
     assert_equal(&members[..2]).await;
     put_with_retry(&client, "k", "old").await;
-    assert!(handshake_as_old_release(&id, &members[0]).await.contains(" 101 "));
+    assert!(older.send(&members[0].peer_url).1.starts_with("HTTP/1.1 101 "));
     let rejected = client.kv.txn(replace()).await.unwrap_err();
     assert_eq!(rejected.message(), "etcdserver: duplicate key given in txn request");
 
@@ -140,8 +124,10 @@ async fn a_txn_that_repeats_a_key_waits_for_the_upgrade_and_then_excludes_older_
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     assert_equal(&members).await;
+    let mut older = Handshake::between(&members[2], &members[0]).await;
+    older.feature_level = 0;
     members[2].kill();
-    assert!(handshake_as_old_release(&id, &members[0]).await.contains(" 412 "));
+    assert!(older.send(&members[0].peer_url).1.starts_with("HTTP/1.1 412 "));
 }
 
 #[tokio::test]

@@ -75,7 +75,7 @@ pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, tick
     let Some(running) = cluster.hosts[member].running() else { return };
     let arrived = running.disks.incoming.extract_if(.., |it| it.arrival <= now);
     for InFlight { sender, report, facts, .. } in arrived {
-        running.consensus.report_peer_disks(sender, Some(report));
+        running.consensus.report_peer_disks(sender, report);
         running.observing.iter_mut().for_each(|it| it.observer.on_contact(sender));
         running.disks.delivered.insert(sender, (facts, time));
     }

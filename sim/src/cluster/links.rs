@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::link::bulk::Channel;
-use quorate_core::link::{ConnectionId, Input, Link, LinkNotice, Output, TWO_WAY};
+use quorate_core::link::{ConnectionId, Input, Link, LinkNotice, Output};
 use quorate_core::member;
 use quorate_core::types::Ticks;
 
@@ -210,7 +210,7 @@ pub(crate) fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
             if live_owner(cluster, end.other()).is_some() {
                 feature_levels::handshake(cluster, hooks, host, peer);
             }
-            Input::Dialled(attempt, TWO_WAY)
+            Input::Dialled(attempt)
         }
         Signal::Failed(reason) => {
             forget_end(cluster, end);
@@ -436,9 +436,6 @@ fn on_incoming(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let id = ConnectionId::Accepted(number);
     peer_link.open.insert(id, end);
     cluster.network.connections.accept(end, EndOwner { host, boot, id });
-    if cluster.plan.settings.has_peer_streams() {
-        cluster.network.connections.enable_fragments(end);
-    }
     schedule_signal(cluster, end.other(), Signal::Reached, MILLI / 10);
     if !send_signal(cluster, end, Signal::Agreed) {
         cluster.network.connections.mark_unanswered(end);
@@ -447,7 +444,7 @@ fn on_incoming(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     if live_owner(cluster, end.other()).is_some() {
         feature_levels::handshake(cluster, hooks, host, peer);
     }
-    step_link(cluster, hooks, host, peer, Input::Accepted(number, TWO_WAY));
+    step_link(cluster, hooks, host, peer, Input::Accepted(number));
 }
 
 /// Whether a member can accept another connection that has yet to send its handshake.

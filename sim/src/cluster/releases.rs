@@ -93,7 +93,7 @@ fn report_releases(cluster: &mut Cluster, member: usize) {
             continue;
         };
         let Some(running) = cluster.hosts[member].running() else { return };
-        running.inbox.push(Input::PeerRelease(id(other), Some(*release)));
+        running.inbox.push(Input::PeerRelease(id(other), *release));
         cluster.releases.met.insert((member, other), (own, boot));
     }
 }

@@ -80,7 +80,6 @@ fn count_failure(cluster: &mut Cluster, reason: Unavailable) {
         | Unavailable::BadTransferee
         | Unavailable::HandoverTimeout
         | Unavailable::Unhealthy
-        | Unavailable::OldMember
         | Unavailable::UnknownRelease
         | Unavailable::Learner
         | Unavailable::AnswerTooLarge => {}

@@ -163,7 +163,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let has_leader = view.leader.is_some() && !running.disks.hides_leader();
     let auth_enabled = running.store.auth().is_enabled();
     let limits = running.limits;
-    let state = MemberState { ready, has_leader, outdated: false, learner, versions: Ok(()) };
+    let state = MemberState { ready, has_leader, learner };
     let is_linearizable = is_linearizable_read(&call.request);
     let route = match call.admission(state) {
         Admission::Enter if !ready && must_wait(&call) => {

@@ -63,9 +63,8 @@ pub(crate) fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, siz
         Route::Any | Route::None => None,
     };
     cluster.out.add(Counter::Sent, route.is_some().into());
-    let has_channel = route.is_none_or(|end| peer_process(cluster, end).is_some());
     let Some((channel, now)) = channel(cluster, member, peer) else { return };
-    if !has_channel || !is_bulk(&envelope.message) {
+    if !is_bulk(&envelope.message) {
         channel.on_bypass(&envelope);
         send_frame(cluster, member, peer, Frame::Message(envelope, size));
     } else if channel.push(envelope, now) {
@@ -98,6 +97,9 @@ pub(crate) fn write(cluster: &mut Cluster, end: End, frame: Frame) {
 
 /// Tells the channel that the route to a peer has changed.
 pub(crate) fn on_route(cluster: &mut Cluster, member: usize, peer: usize) {
+    if !cluster.plan.settings.has_peer_streams() {
+        return;
+    }
     let process = route(cluster, member, peer).map(|end| peer_process(cluster, end));
     let Some((channel, now)) = channel(cluster, member, peer) else { return };
     match process {
@@ -162,7 +164,6 @@ fn receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End, written: Written<
     match written.frame {
         Frame::Message(envelope, _) => consensus::receive(cluster, hooks, envelope, written.at),
         Frame::Fragment { start, is_last, bytes } => {
-            let process = process.expect("a fragment arrived on a connection without fragments");
             let message =
                 channel.on_fragment(process, Fragment { start, is_last, bytes: &bytes }, now);
             if let Some(bytes) = message.expect("fragments exceed the maximum message size") {
@@ -217,8 +218,8 @@ fn route(cluster: &mut Cluster, member: usize, peer: usize) -> Option<End> {
     links::peer_link(cluster, member, peer)?.route
 }
 
-fn peer_process(cluster: &Cluster, end: End) -> Option<u64> {
-    cluster.network.connections.channel_process(end.other())
+fn peer_process(cluster: &Cluster, end: End) -> u64 {
+    cluster.network.connections.process(end.other())
 }
 
 /// Returns a member's channel to a peer, and the time on its clock.

@@ -184,7 +184,7 @@ mod tests {
             ("n2 remove 01.wal", "Disk"),
             ("n2 is killed", "Faults"),
             ("n2 has no way to n1", "Connections"),
-            ("n2 1 runs an early release", "Members"),
+            ("n2 1 runs 3.6", "Members"),
             ("c0 opens s1 to n1", "Clients"),
             ("violation of liveness", "Checks"),
         ] {

@@ -100,8 +100,6 @@ pub struct ChannelStatus {
     /// Whether a proposal that is due for a resend, or its entry, may still be in transit.
     pub(crate) is_congested: bool,
     pub(crate) is_connected: bool,
-    /// Whether the route leads to a release without fragments.
-    pub(crate) is_older: bool,
     /// The latest measurement since the previous tick.
     pub(crate) round_trip: Option<Duration>,
     /// How long the oldest message has been in transit.
@@ -113,7 +111,7 @@ pub struct ChannelStatus {
 pub struct Channel {
     election_timeout: Duration,
     resume_timeout: Duration,
-    /// The peer's process, if it supports fragments.
+    /// The peer's process, once there has been a route to it.
     process: Option<u64>,
     is_connected: bool,
     queue: Queue,
@@ -153,13 +151,14 @@ impl Channel {
         }
     }
 
-    /// Handles a new route to `process`, or with `None` to a release without fragments.
-    pub fn connect(&mut self, process: Option<u64>, now: Duration) {
-        if self.process != process || !self.is_resumable(now) {
+    /// Handles a new route to `process`.
+    pub fn connect(&mut self, process: u64, now: Duration) {
+        if self.process != Some(process) || !self.is_resumable(now) {
             self.queue.clear();
             self.progressed_at = now;
         }
-        (self.process, self.is_connected) = (process, true);
+        self.process = Some(process);
+        self.is_connected = true;
         self.queue.rewind();
         self.window.restart(now);
     }
@@ -186,7 +185,7 @@ impl Channel {
     /// Returns the next frame to write. Call it after any other input, whenever the connection can
     /// take more.
     pub fn next_frame(&mut self, now: Duration) -> Option<BulkFrame<'_>> {
-        if !self.is_connected || self.process.is_none() {
+        if !self.is_connected {
             return None;
         }
         self.window.decay(now);
@@ -213,11 +212,6 @@ impl Channel {
         }
     }
 
-    /// Records a round trip to a release that sends no acknowledgments.
-    pub fn on_round_trip(&mut self, time: Duration) {
-        self.window.round_trip = Some(time);
-    }
-
     /// Handles a fragment from `process`. Returns the encoded message if it is now complete.
     pub fn on_fragment<'a>(
         &mut self,
@@ -240,7 +234,6 @@ impl Channel {
         self.window.tick(uplink, now);
         let status = ChannelStatus {
             is_connected: self.is_connected,
-            is_older: self.is_connected && self.process.is_none(),
             round_trip: self.window.round_trip.take(),
             ..ChannelStatus::default()
         };

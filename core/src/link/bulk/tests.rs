@@ -14,7 +14,7 @@ const START: Duration = Duration::ZERO;
 
 fn connected() -> Channel {
     let mut channel = Channel::new(Ticks(100), SEGMENT_BYTES);
-    channel.connect(Some(1), START);
+    channel.connect(1, START);
     channel
 }
 
@@ -185,7 +185,7 @@ fn messages_arrive_once_and_in_order_across_routes() {
             }
             if random.below(20) == 0 {
                 replaced = core::mem::take(&mut current);
-                sender.connect(Some(1), now);
+                sender.connect(1, now);
             }
             match if random.below(3) == 0 { &mut replaced } else { &mut current }.pop_front() {
                 Some(Ok((start, is_last, bytes))) => {
@@ -208,7 +208,7 @@ fn an_outage_drops_the_queue_only_after_a_minute_or_a_restart() {
         channel.disconnect();
         assert!(channel.push(append(1, 10), START));
         assert_eq!(channel.tick(channel.uplink(), now).transit.is_some(), seconds < 70);
-        channel.connect(Some(process), now);
+        channel.connect(process, now);
         assert_eq!(drain(&mut channel, now).len(), usize::from(resumes));
     }
 }
@@ -235,7 +235,7 @@ fn obsolete_messages_are_not_sent() {
 fn waiting_appends_are_merged_unless_an_earlier_route_has_carried_them() {
     let mut channel = connected();
     assert!(channel.push(append(1, 9), START) && channel.next_frame(START).is_some());
-    channel.connect(Some(1), START);
+    channel.connect(1, START);
     assert!((2..5).all(|index| channel.push(append(index, 9), START)));
     let indexes = drain(&mut channel, START).into_iter().map(|envelope| {
         let Message::AppendEntries(AppendEntries { entries, .. }) = envelope.message else {

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   the leader reaches a quorum with space    pause appends; as the leader, transfer leadership
-//!   it does not, or a member is older         use the reserve, and raise NOSPACE for a write
+//!   it does not                               use the reserve, and raise NOSPACE for a write
 //!   the same, but its backlog does not fit    stay paused, and request a snapshot instead
 //!   the leader has not reported               pause appends, but raise no alarm
 //! ```
@@ -56,7 +56,7 @@ pub struct DiskOutput {
     pub needs_snapshot: bool,
     /// Set while its disk hangs. Its clients should then act as if it had no leader.
     pub hang: Option<Hang>,
-    /// Whether to send a [report](super::Consensus::disk_report) to each peer that supports them.
+    /// Whether to send a [report](super::Consensus::disk_report) to each peer.
     pub is_report_due: bool,
     /// The target of a leadership transfer that slow fsyncs have just started, and their latency.
     pub slow_transfer: Option<(NodeId, Ticks)>,
@@ -74,7 +74,7 @@ pub(crate) struct DiskMonitor {
     state: SpaceState,
     fsyncs: FsyncTimer,
     hangs: HangDetector,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, PeerReport>,
     /// The flags of the last reports, and when they were sent.
     sent: Option<(Flags, Ticks)>,
     /// Since when this member has been a leader with slow fsyncs.
@@ -85,13 +85,9 @@ pub(crate) struct DiskMonitor {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Peer {
-    /// Its release predates reports.
-    Older,
-    Reported {
-        report: DiskReport,
-        expires: Ticks,
-    },
+struct PeerReport {
+    report: DiskReport,
+    expires: Ticks,
 }
 
 impl DiskMonitor {
@@ -177,15 +173,13 @@ impl DiskMonitor {
         self.fsyncs.on_persisted(number, self.now);
     }
 
-    /// Records a peer's report, or with `None` that its release sends none.
-    pub(crate) fn on_report(&mut self, raft: &mut Raft, peer: NodeId, report: Option<DiskReport>) {
-        if self.is_full(peer) && report.is_some_and(|report| report.flags.has_space) {
+    /// Records a peer's report.
+    pub(crate) fn on_report(&mut self, raft: &mut Raft, peer: NodeId, report: DiskReport) {
+        if self.is_full(peer) && report.flags.has_space {
             raft.retry_snapshot(peer);
         }
-        if let Some(DiskReport { flags, last_index, .. }) = report
-            && flags.needs_snapshot
-            && last_index < raft.node().last_applied()
-        {
+        let DiskReport { flags, last_index, .. } = report;
+        if flags.needs_snapshot && last_index < raft.node().last_applied() {
             // Earlier snapshots were rejected under a stricter limit.
             if self.report_of(peer).is_some_and(|before| !before.flags.needs_snapshot) {
                 raft.retry_snapshot(peer);
@@ -196,18 +190,14 @@ impl DiskMonitor {
             }
         }
         let expires = Ticks(self.now.0 + 2 * self.election_timeout.0);
-        let known = report.map_or(Peer::Older, |report| Peer::Reported { report, expires });
-        self.peers.insert(peer, known);
+        self.peers.insert(peer, PeerReport { report, expires });
     }
 
-    /// Advances time, and forgets expired reports and removed members.
-    pub(crate) fn advance(&mut self, elapsed: Ticks, is_removed: impl Fn(NodeId) -> bool) {
+    /// Advances time, and forgets expired reports.
+    pub(crate) fn advance(&mut self, elapsed: Ticks) {
         // A longer time means that this process was paused, not that a disk or a peer was slow.
         self.now.0 += elapsed.min(self.heartbeat_interval).0;
-        self.peers.retain(|id, peer| match peer {
-            Peer::Older => !is_removed(*id),
-            Peer::Reported { expires, .. } => self.now < *expires,
-        });
+        self.peers.retain(|_, peer| self.now < peer.expires);
     }
 
     /// Acts on the reports, and on this member's disks and its store of `in_use` bytes.
@@ -226,9 +216,7 @@ impl DiskMonitor {
             let full = self.peers.keys().filter(|peer| self.is_full(**peer));
             full.for_each(|peer| raft.retry_snapshot(*peer));
         }
-        self.state = if self.has_older_peer() {
-            SpaceState::Required
-        } else if self.has_space {
+        self.state = if self.has_space {
             // Resume first, because the deferred entries may change the membership.
             raft.pause_appends(false);
             self.state_above_reserve(raft)
@@ -257,9 +245,6 @@ impl DiskMonitor {
     /// Whether this member, or a successor if it has no space itself, could commit entries with
     /// only members that have space.
     fn reaches_quorum_with_space(&self, raft: &Raft) -> bool {
-        if self.has_older_peer() {
-            return false;
-        }
         let (node, membership) = (raft.node(), raft.node().membership());
         // A report shows that a peer reaches this member. A leader also knows the other direction.
         let is_active = |id| node.progress(id).is_none_or(|it| it.activity().is_active());
@@ -361,15 +346,8 @@ impl DiskMonitor {
         self.now < self.cooldown_until || reports.any(|report| report.flags.is_cooling_down)
     }
 
-    fn has_older_peer(&self) -> bool {
-        self.peers.values().any(|peer| matches!(peer, Peer::Older))
-    }
-
     fn report_of(&self, peer: NodeId) -> Option<DiskReport> {
-        match self.peers.get(&peer)? {
-            Peer::Older => None,
-            Peer::Reported { report, .. } => Some(*report),
-        }
+        self.peers.get(&peer).map(|peer| peer.report)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::snap::Chunk;
 pub enum SpaceState {
     /// It is above its reserve, and the cluster could continue without it.
     Available,
-    /// The cluster depends on it, or has an older member. A write that does not fit raises NOSPACE.
+    /// The cluster depends on it. A write that does not fit raises NOSPACE.
     #[default]
     Required,
     /// It is above its reserve, but every quorum includes a member that is not. A write raises NOSPACE.
@@ -35,8 +35,7 @@ impl SpaceState {
             Self::Available | Self::Paused => of_quota,
             Self::Required => with_disks,
             Self::QuorumFull => of_quota.exhausted(),
-            // As beside older members, a write that does not fit raises no alarm.
-            Self::Undecided => with_disks.among_old_members(true),
+            Self::Undecided => with_disks.without_alarm(),
         }
     }
 

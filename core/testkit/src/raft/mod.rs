@@ -148,7 +148,7 @@ impl Cluster {
         if self.one_in(3) {
             self.crash();
         }
-        // Sometimes the node runs a release that cannot serve recovery snapshots.
+        // Sometimes a node must not be asked for a recovery snapshot.
         let (other, may) = (self.all[one], !self.one_in(3));
         self.nodes.iter_mut().for_each(|node| node.raft.allow_recovery_source(other, may));
     }

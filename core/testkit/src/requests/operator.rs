@@ -43,7 +43,7 @@ impl Cluster {
 
     pub(super) fn report_releases(&mut self, at: usize) {
         for other in (0..self.nodes.len()).map(id_of) {
-            self.nodes[at].member.handle(Input::PeerRelease(other, Some(self.release)));
+            self.nodes[at].member.handle(Input::PeerRelease(other, self.release));
         }
     }
 

@@ -95,11 +95,7 @@ impl<'a> World<'a> {
         }
         if let State::Rejected(reason) = self.model.state {
             self.check_rejection(reason, !self.model.is_disposable());
-            return self.results;
         }
-        narrate!("a peer of an older release rejects the member, without evidence");
-        self.admission.on_refusal(peer, RejectReason::Copy);
-        self.check_rejection(RejectReason::Copy, false);
         self.results
     }
 

@@ -4,13 +4,14 @@ use quorate_core::api::etcdserverpb::{AlarmMember, AlarmType};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Change, V2Delete, V2Event, V2Node, V2Put};
-use quorate_core::api::{RequestError, Unavailable, V2Response};
+use quorate_core::api::{RequestError, V2Response};
 use quorate_core::request::{self, LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::store::{Fact, v2_path};
 use quorate_core::types::Seconds;
-use quorate_core::version::Releases;
-use quorate_testkit::store::harness::{Node, configuration, load, request_id};
+use quorate_testkit::store::harness::{Node, load, request_id};
 use quorate_testkit::store::v2::{apply_change, world};
+
+use super::versions::has_version;
 
 fn put(value: &str) -> V2Put {
     V2Put { value: value.into(), ..V2Put::default() }
@@ -103,23 +104,14 @@ fn each_change_does_what_etcd_does() {
 }
 
 #[test]
-fn the_first_v2_change_makes_version_support_mandatory() {
+fn the_first_v2_change_stores_the_cluster_version() {
     let mut node = Node::new();
-    assert!(!node.store.needs_versions());
+    assert!(!has_version(&node.store));
     let change = V2Change { path: "/a".into(), change: Some(Change::Put(put("1"))) };
     let first = node.run(Action::V2Change(change.clone()));
     assert!(first.facts.iter().any(|fact| matches!(fact, Fact::Version(_))));
-    assert!(node.store.needs_versions());
+    assert!(has_version(&node.store));
     assert!(node.run(Action::V2Change(change)).facts.is_empty());
-}
-
-#[test]
-fn only_the_first_change_needs_all_members_to_be_known() {
-    let (mut node, no_releases) = (Node::new(), Releases::default());
-    node.run(configuration(&[1, 2]));
-    assert_eq!(node.store.may_require_versions(&no_releases), Err(Unavailable::UnknownRelease));
-    apply_change(&mut node, "/a", Change::Put(put("1")));
-    assert_eq!(node.store.may_require_versions(&no_releases), Ok(()));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, Txn
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Downgrade, Running};
 use quorate_core::api::{RequestError, Response};
-use quorate_core::store::Fact;
+use quorate_core::store::{Fact, Store};
 use quorate_core::version::{ClusterVersion, Release};
 use quorate_testkit::store::harness::{Node, load, outcome};
 
@@ -26,15 +26,19 @@ fn downgrade(target: Option<u64>) -> Action {
     Action::Downgrade(Downgrade { target: target.map(|minor| release(minor).into()) })
 }
 
+/// Whether the store has recorded a cluster version.
+pub(super) fn has_version(store: &Store) -> bool {
+    store.facts().iter().any(|fact| matches!(fact, Fact::Version(_)))
+}
+
 #[test]
 fn a_store_without_version_entries_keeps_the_first_release_format() {
     let mut node = Node::new();
     node.put("a", "1");
     assert_eq!(node.store.version(), version(6, None));
-    assert!(!node.store.needs_versions());
+    assert!(!has_version(&node.store));
     node.flush();
     assert!(node.disk.keys().all(|key| key[0] != b'v'));
-    assert!(!node.store.facts().iter().any(|fact| matches!(fact, Fact::Version(_))));
 }
 
 #[test]
@@ -61,14 +65,14 @@ fn a_downgrade_and_its_end_survive_a_restart() {
         assert_eq!(reloaded.full_hash(), node.store.full_hash());
         assert!(reloaded.facts().contains(&Fact::Version(expected)));
     }
-    assert!(node.store.needs_versions(), "its log has entries that the first release cannot read");
+    assert!(has_version(&node.store));
 }
 
 #[test]
 fn a_downgrade_that_is_not_possible_changes_nothing() {
     let mut node = Node::new();
     assert_eq!(outcome(&node.run(downgrade(Some(4)))), Err(RequestError::InvalidTarget));
-    assert!(!node.store.needs_versions());
+    assert!(!has_version(&node.store));
     match node.execute(downgrade(Some(5))).unwrap() {
         Response::Downgrade(response) => assert_eq!(response.version, "3.6"),
         other => panic!("a downgrade answered {other:?}"),

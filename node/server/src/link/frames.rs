@@ -2,17 +2,17 @@
 //!
 //! ```text
 //!   | length: u32, big-endian        | envelope |
-//!   | length + control bit           | keepalive: u64 connection IDs |   since protocol 3
-//!   | length + control and close bit | reason text |                     since protocol 3
-//!   | length + control and probe bit | 0: ping, 1: pong | time |         since protocol 4
-//!   | length + control and probe bit | 2 | disk report, 24 bytes |       since protocol 5
+//!   | length + control bit           | keepalive: u64 connection IDs |
+//!   | length + control and close bit | reason text |
+//!   | length + control and probe bit | 0: ping, 1: pong | time |
+//!   | length + control and probe bit | 2 | disk report, 24 bytes |
 //!   | length + control and bulk bit  | 0: more, 1: last | message: u64 | offset: u32 | fragment |
 //!   | length + control and bulk bit  | 2: request | ID: u64 |
 //!   | length + control and bulk bit  | 3: acknowledgment | ID: u64 | microseconds: u64 |
 //!   | length + control and bulk bit  | 4 | observation |
 //! ```
-//! Bulk frames exist since protocol 6. It also puts two CRC-32C words after every length: that of
-//! the content, and that of the header's first two words.
+//! Two CRC-32C words follow every length: that of the content, and that of the header's first two
+//! words.
 //!
 //! Invariants:
 //! - Envelopes are delivered complete, once and in order, however the stream is split into reads.
@@ -28,14 +28,16 @@ use quorate_core::api::diagnosispb::Observation;
 use quorate_core::link::bulk::{
     Ack, BulkFrame, FRAGMENT_OVERHEAD, Fragment, MAX_MESSAGE_BYTES as MAX_ENVELOPE, Position,
 };
-use quorate_core::link::{Beat, FRAGMENTS, MAX_CONNECTIONS, TWO_WAY};
+use quorate_core::link::{Beat, MAX_CONNECTIONS};
 use quorate_core::member::DiskReport;
 use quorate_core::raft::{self, Envelope};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 const _: () = assert!(MAX_ENVELOPE > LARGEST_REQUEST_BYTES + (1 << 20));
-const HEAD: usize = size_of::<u32>();
+const WORD: usize = size_of::<u32>();
+/// A header has the length and two checksums.
+const HEADER_LEN: usize = 3 * WORD;
 /// Marks any frame that is not an envelope. Without further bits, it is a keepalive.
 const IS_CONTROL: u32 = 1 << 31;
 /// Marks a control frame as a close notification.
@@ -56,151 +58,126 @@ const READ_BYTES: usize = 64 << 10;
 /// A buffer larger than this is freed once it is empty.
 const MAX_IDLE_BUFFER: usize = 1 << 20;
 
-/// The framing of a protocol version.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Framing(pub u64);
+/// Appends a framed envelope to `out`, and returns its size without the frame.
+pub(crate) fn put(envelope: &Envelope, out: &mut Vec<u8>) -> usize {
+    put_frame(0, out, |out| raft::encode(envelope, out))
+}
 
-impl Framing {
-    /// Whether the protocol has checksums and bulk frames.
-    pub(crate) fn has_fragments(self) -> bool {
-        self.0 >= FRAGMENTS
-    }
-
-    /// Appends a framed envelope to `out`, and returns its size without the frame.
-    pub(crate) fn put(self, envelope: &Envelope, out: &mut Vec<u8>) -> usize {
-        self.put_frame(0, out, |out| raft::encode(envelope, out))
-    }
-
-    /// Appends a bulk frame to `out`.
-    pub(crate) fn put_bulk(self, frame: BulkFrame<'_>, out: &mut Vec<u8>) {
-        match frame {
-            BulkFrame::Fragment(Fragment { start, is_last, bytes }) => {
-                // A request often follows.
-                out.reserve(bytes.len() + 2 * FRAGMENT_OVERHEAD);
-                self.put_frame(IS_CONTROL | IS_BULK, out, |out| {
-                    out.push(is_last.into());
-                    out.extend(start.message.to_be_bytes());
-                    out.extend(start.offset.to_be_bytes());
-                    out.extend_from_slice(bytes);
-                });
-            }
-            BulkFrame::AckRequest(id) => {
-                self.put_frame(IS_CONTROL | IS_BULK, out, |out| out.extend(tagged(2, id)));
-            }
+/// Appends a bulk frame to `out`.
+pub(crate) fn put_bulk(frame: BulkFrame<'_>, out: &mut Vec<u8>) {
+    match frame {
+        BulkFrame::Fragment(Fragment { start, is_last, bytes }) => {
+            // A request often follows.
+            out.reserve(bytes.len() + 2 * FRAGMENT_OVERHEAD);
+            put_frame(IS_CONTROL | IS_BULK, out, |out| {
+                out.push(is_last.into());
+                out.extend(start.message.to_be_bytes());
+                out.extend(start.offset.to_be_bytes());
+                out.extend_from_slice(bytes);
+            });
+        }
+        BulkFrame::AckRequest(id) => {
+            put_frame(IS_CONTROL | IS_BULK, out, |out| out.extend(tagged(2, id)));
         }
     }
+}
 
-    /// Encodes the response to a request for an acknowledgment.
-    pub(crate) fn ack(self, Ack { id, micros }: Ack) -> Vec<u8> {
-        self.frame(IS_CONTROL | IS_BULK, &[&tagged(3, id)[..], &micros.to_be_bytes()].concat())
-    }
+/// Encodes the response to a request for an acknowledgment.
+pub(crate) fn ack(Ack { id, micros }: Ack) -> Vec<u8> {
+    frame(IS_CONTROL | IS_BULK, &[&tagged(3, id)[..], &micros.to_be_bytes()].concat())
+}
 
-    /// Encodes a keepalive frame.
-    pub(crate) fn keepalive(self, beat: &Beat) -> Vec<u8> {
-        let numbers = std::iter::once(&beat.name).chain(&beat.heard);
-        self.frame(
-            IS_CONTROL,
-            &numbers.flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>(),
-        )
-    }
+/// Encodes a keepalive frame.
+pub(crate) fn keepalive(beat: &Beat) -> Vec<u8> {
+    let numbers = std::iter::once(&beat.name).chain(&beat.heard);
+    frame(IS_CONTROL, &numbers.flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>())
+}
 
-    /// Encodes a probe frame.
-    pub(crate) fn probe(self, probe: Probe) -> Vec<u8> {
-        let content = match probe {
-            Probe::Ping(time) => tagged(0, time),
-            Probe::Pong(time) => tagged(1, time),
-        };
-        self.frame(IS_CONTROL | IS_PROBE, &content)
-    }
+/// Encodes a probe frame.
+pub(crate) fn probe(probe: Probe) -> Vec<u8> {
+    let content = match probe {
+        Probe::Ping(time) => tagged(0, time),
+        Probe::Pong(time) => tagged(1, time),
+    };
+    frame(IS_CONTROL | IS_PROBE, &content)
+}
 
-    /// Encodes a disk report frame.
-    pub(crate) fn disk_report(self, report: DiskReport) -> Vec<u8> {
-        self.frame(IS_CONTROL | IS_PROBE, &[&[2][..], &report.encode()].concat())
-    }
+/// Encodes a disk report frame.
+pub(crate) fn disk_report(report: DiskReport) -> Vec<u8> {
+    frame(IS_CONTROL | IS_PROBE, &[&[2][..], &report.encode()].concat())
+}
 
-    /// Encodes an observation, if the peer accepts it.
-    pub(crate) fn observation(self, observation: &Observation) -> Option<Vec<u8>> {
-        (self.has_fragments() && observation.encoded_len() <= MAX_OBSERVATION).then(|| {
-            self.frame(IS_CONTROL | IS_BULK, &[&[4][..], &observation.encode_to_vec()].concat())
-        })
-    }
+/// Encodes an observation, unless it is too large for the peer.
+pub(crate) fn observation(observation: &Observation) -> Option<Vec<u8>> {
+    (observation.encoded_len() <= MAX_OBSERVATION)
+        .then(|| frame(IS_CONTROL | IS_BULK, &[&[4][..], &observation.encode_to_vec()].concat()))
+}
 
-    /// Encodes the reason for closing a connection. Before protocol 3, it is unframed text.
-    pub(crate) fn close(self, reason: &str) -> Vec<u8> {
-        if self.0 >= TWO_WAY {
-            self.frame(IS_CONTROL | IS_CLOSE, reason.as_bytes())
-        } else {
-            reason.as_bytes().to_vec()
-        }
-    }
+/// Encodes the reason for closing a connection.
+pub(crate) fn close(reason: &str) -> Vec<u8> {
+    frame(IS_CONTROL | IS_CLOSE, reason.as_bytes())
+}
 
-    fn frame(self, marks: u32, content: &[u8]) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.header_len() + content.len());
-        self.put_frame(marks, &mut out, |out| out.extend_from_slice(content));
-        out
-    }
+/// Encodes a frame whose first word has these marks.
+pub(crate) fn frame(marks: u32, content: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEADER_LEN + content.len());
+    put_frame(marks, &mut out, |out| out.extend_from_slice(content));
+    out
+}
 
-    fn put_frame(self, marks: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> usize {
-        let start = out.len();
-        out.resize(start + self.header_len(), 0);
-        write(out);
-        let (header, content) = out[start..].split_at_mut(self.header_len());
-        assert!(content.len() <= MAX_ENVELOPE, "a frame of {} bytes", content.len());
-        header[..HEAD].copy_from_slice(&(marks | content.len() as u32).to_be_bytes());
-        if self.has_fragments() {
-            let (covered, checksum) = header.split_at_mut(2 * HEAD);
-            covered[HEAD..].copy_from_slice(&crc32c(content).to_be_bytes());
-            checksum.copy_from_slice(&crc32c(covered).to_be_bytes());
-        }
-        content.len()
-    }
+fn put_frame(marks: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> usize {
+    let start = out.len();
+    out.resize(start + HEADER_LEN, 0);
+    write(out);
+    let (header, content) = out[start..].split_at_mut(HEADER_LEN);
+    assert!(content.len() <= MAX_ENVELOPE, "a frame of {} bytes", content.len());
+    header[..WORD].copy_from_slice(&(marks | content.len() as u32).to_be_bytes());
+    let (covered, checksum) = header.split_at_mut(2 * WORD);
+    covered[WORD..].copy_from_slice(&crc32c(content).to_be_bytes());
+    checksum.copy_from_slice(&crc32c(covered).to_be_bytes());
+    content.len()
+}
 
-    fn header_len(self) -> usize {
-        if self.has_fragments() { 3 * HEAD } else { HEAD }
+/// Returns the marks and the valid length in a header's first word.
+fn read_head(head: u32) -> Result<(u32, usize), FrameError> {
+    let known = IS_CONTROL | IS_CLOSE | IS_PROBE | IS_BULK;
+    let marks = if head & IS_CONTROL == 0 { 0 } else { head & known };
+    let length = (head & !marks) as usize;
+    if marks & IS_PROBE != 0 && length != PROBE_LEN && length != 1 + DiskReport::BYTES {
+        Err(FrameError::Probe(length))
+    } else if marks == IS_CONTROL
+        && (length > MAX_KEEPALIVE || !length.is_multiple_of(NUMBER) || length == 0)
+    {
+        Err(FrameError::Keepalive(length))
+    } else if length > MAX_ENVELOPE {
+        Err(FrameError::Envelope(length))
+    } else {
+        Ok((marks, length))
     }
+}
 
-    /// Returns the marks and the valid length in a header's first word.
-    fn read_head(self, head: u32) -> Result<(u32, usize), FrameError> {
-        let known =
-            IS_CONTROL | IS_CLOSE | IS_PROBE | if self.has_fragments() { IS_BULK } else { 0 };
-        let marks = if self.0 >= TWO_WAY && head & IS_CONTROL != 0 { head & known } else { 0 };
-        let length = (head & !marks) as usize;
-        if marks & IS_PROBE != 0 && length != PROBE_LEN && length != 1 + DiskReport::BYTES {
-            Err(FrameError::Probe(length))
-        } else if marks == IS_CONTROL
-            && (length > MAX_KEEPALIVE || !length.is_multiple_of(NUMBER) || length == 0)
-        {
-            Err(FrameError::Keepalive(length))
-        } else if length > MAX_ENVELOPE {
-            Err(FrameError::Envelope(length))
-        } else {
-            Ok((marks, length))
-        }
+/// Returns the first frame and its size with the header, once it is complete.
+fn read_frame(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
+    let Some((header, rest)) = bytes.split_at_checked(HEADER_LEN) else {
+        return Ok(None);
+    };
+    let word = |index: usize| u32::from_be_bytes(header.as_chunks().0[index]);
+    if crc32c(&header[..2 * WORD]) != word(2) {
+        return Err(FrameError::Checksum);
     }
-
-    /// Returns the first frame and its size with the header, once it is complete.
-    fn read(self, bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
-        let Some((header, rest)) = bytes.split_at_checked(self.header_len()) else {
-            return Ok(None);
-        };
-        let word = |index: usize| u32::from_be_bytes(header.as_chunks().0[index]);
-        if self.has_fragments() && crc32c(&header[..2 * HEAD]) != word(2) {
-            return Err(FrameError::Checksum);
-        }
-        let (marks, length) = self.read_head(word(0))?;
-        let Some(content) = rest.get(..length) else { return Ok(None) };
-        if self.has_fragments() && crc32c(content) != word(1) {
-            return Err(FrameError::Checksum);
-        }
-        let frame = match marks {
-            0 => Frame::Envelope(content),
-            IS_CONTROL => Frame::Keepalive(read_keepalive(content)),
-            _ if marks & IS_PROBE != 0 => read_probe(content),
-            _ if marks & IS_BULK != 0 => read_bulk(content).ok_or(FrameError::Bulk(length))?,
-            _ => Frame::Close(String::from_utf8_lossy(content).into_owned()),
-        };
-        Ok(Some((frame, header.len() + length)))
+    let (marks, length) = read_head(word(0))?;
+    let Some(content) = rest.get(..length) else { return Ok(None) };
+    if crc32c(content) != word(1) {
+        return Err(FrameError::Checksum);
     }
+    let frame = match marks {
+        0 => Frame::Envelope(content),
+        IS_CONTROL => Frame::Keepalive(read_keepalive(content)),
+        _ if marks & IS_PROBE != 0 => read_probe(content),
+        _ if marks & IS_BULK != 0 => read_bulk(content).ok_or(FrameError::Bulk(length))?,
+        _ => Frame::Close(String::from_utf8_lossy(content).into_owned()),
+    };
+    Ok(Some((frame, header.len() + length)))
 }
 
 fn tagged(tag: u8, number: u64) -> [u8; 1 + NUMBER] {
@@ -239,7 +216,6 @@ pub(crate) enum Frame<'a> {
 /// Splits a byte stream into frames.
 #[derive(Debug)]
 pub(crate) struct Frames {
-    framing: Framing,
     buffer: BytesMut,
     /// The capacity of the buffer at the last read. It shrinks as frames are taken out.
     size: usize,
@@ -257,8 +233,8 @@ pub(crate) enum FrameError {
 
 impl Frames {
     /// Creates a decoder with the bytes received so far.
-    pub(crate) fn new(framing: Framing, received: &[u8]) -> Self {
-        Self { framing, buffer: received.into(), size: 0 }
+    pub(crate) fn new(received: &[u8]) -> Self {
+        Self { buffer: received.into(), size: 0 }
     }
 
     /// Reads more bytes and returns their number, or 0 at the end of the stream.
@@ -279,7 +255,7 @@ impl Frames {
         &mut self,
         mut take: impl FnMut(Frame<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        while let Some((frame, size)) = self.framing.read(&self.buffer)? {
+        while let Some((frame, size)) = read_frame(&self.buffer)? {
             take(frame)?;
             self.buffer.advance(size);
         }

@@ -15,11 +15,10 @@ pub(crate) mod writer;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_core::api::diagnosispb::Observation;
 use quorate_core::diagnosis::Observer;
-use quorate_core::link::DISK_REPORTS;
 use quorate_core::link::bulk::{Ack, ChannelStatus, Fragment, Oversized, Uplink};
 use quorate_core::member::DiskReport;
 use quorate_core::raft::Envelope;
@@ -156,28 +155,21 @@ impl Link {
         self.lock().spare = route;
     }
 
-    /// Sends a report if the peer can read it. A dropped one is replaced by the next.
+    /// Sends a report. A dropped one is replaced by the next.
     pub(crate) fn send_disk_report(&self, report: DiskReport) {
         let now = self.created.elapsed();
-        if let Some(route) =
-            self.lock().control_route(now).filter(|it| it.framing.0 >= DISK_REPORTS)
-        {
-            let _ = route.writer.send(route.framing.disk_report(report));
+        if let Some(route) = self.lock().control_route(now) {
+            let _ = route.writer.send(frames::disk_report(report));
         }
     }
 
     /// Like [`Self::send_disk_report`].
     pub(crate) fn send_observation(&self, observation: &Observation) {
         if let Some(route) = self.lock().control_route(self.created.elapsed())
-            && let Some(frame) = route.framing.observation(observation)
+            && let Some(frame) = frames::observation(observation)
         {
             let _ = route.writer.send(frame);
         }
-    }
-
-    /// Records a probe's round trip.
-    pub(crate) fn on_round_trip(&self, time: Duration) {
-        self.lock().channel.on_round_trip(time);
     }
 
     /// Sends these messages, and any queued ones that the window allows.
@@ -190,10 +182,6 @@ impl Link {
         let (mut outbound, now) = (self.lock(), self.created.elapsed());
         let status = outbound.channel.tick(uplink, now);
         outbound.send([], &self.metrics.sent, now);
-        // The followers of early releases send each other nothing.
-        if outbound.route().is_some_and(|route| route.framing.0 < DISK_REPORTS) {
-            observer.on_contact(self.peer);
-        }
         observer.on_channel(self.peer, status);
         status
     }
@@ -210,10 +198,8 @@ impl Link {
     /// Responds over the route, because the request's connection may work in only one direction.
     pub(crate) fn on_ack_request(&self, process: u64, id: u64) {
         let now = self.created.elapsed();
-        if let Some(route) =
-            self.lock().control_route(now).filter(|it| it.channel() == Some(process))
-        {
-            let _ = route.writer.send(route.framing.ack(Ack::new(id, now))); // The peer retries.
+        if let Some(route) = self.lock().control_route(now).filter(|it| it.process == process) {
+            let _ = route.writer.send(frames::ack(Ack::new(id, now))); // The peer retries.
         }
     }
 

@@ -1,7 +1,6 @@
 //! Frames the messages to one peer, and writes them to its active connection.
 //!
-//! A round's messages share one write, with fragments of bulk messages last. A peer before protocol
-//! 6 gets all messages whole and in order.
+//! A round's messages share one write, with fragments of bulk messages last.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +9,17 @@ use quorate_core::link::bulk::{BulkFrame, Channel, SEGMENT_BYTES, is_bulk};
 use quorate_core::raft::Envelope;
 use quorate_core::types::Ticks;
 
-use super::frames::Framing;
+use super::frames;
 use super::writer::Writer;
 use crate::metrics::peers::Sent;
 
 /// The size at which a new bundle starts. A full backlog drops whole bundles.
 const BUNDLE_BYTES: usize = 4 << 20;
 
-/// A connection and its negotiated protocol version.
+/// The sending side of a connection.
 #[derive(Clone)]
 pub(crate) struct Route {
     pub writer: Arc<Writer>,
-    pub framing: Framing,
     /// Identifies the process at the other end.
     pub process: u64,
 }
@@ -44,11 +42,6 @@ struct Bundle {
 }
 
 impl Route {
-    /// Returns the peer's process, if bulk messages go through the channel.
-    pub(crate) fn channel(&self) -> Option<u64> {
-        self.framing.has_fragments().then_some(self.process)
-    }
-
     /// Returns whether anything was written or queued.
     fn write(&self, bundle: &mut Bundle, metrics: &Sent) -> bool {
         let Bundle { bytes, count, size } = std::mem::take(bundle);
@@ -77,13 +70,13 @@ impl Outbound {
     }
 
     fn detour(&self, now: Duration) -> Option<&Route> {
-        let process = self.route()?.channel();
-        self.spare.as_ref().filter(|it| self.channel.is_blocked(now) && it.channel() == process)
+        let process = self.route()?.process;
+        self.spare.as_ref().filter(|it| self.channel.is_blocked(now) && it.process == process)
     }
 
     pub(crate) fn set_route(&mut self, route: Option<Route>, now: Duration) {
         match &route {
-            Some(route) => self.channel.connect(route.channel(), now),
+            Some(route) => self.channel.connect(route.process, now),
             None => self.channel.disconnect(),
         }
         self.route = route;
@@ -96,9 +89,8 @@ impl Outbound {
         now: Duration,
     ) {
         let mut bundle = Bundle::default();
-        let has_channel = self.route().is_none_or(|route| route.framing.has_fragments());
         for envelope in envelopes {
-            if has_channel && is_bulk(&envelope.message) {
+            if is_bulk(&envelope.message) {
                 if !self.channel.push(envelope, now) {
                     metrics.dropped.inc();
                 }
@@ -110,7 +102,7 @@ impl Outbound {
                 continue;
             };
             bundle.count += 1;
-            bundle.size += route.framing.put(&envelope, &mut bundle.bytes);
+            bundle.size += frames::put(&envelope, &mut bundle.bytes);
             if bundle.size >= BUNDLE_BYTES {
                 route.write(&mut bundle, metrics);
             }
@@ -132,7 +124,7 @@ impl Outbound {
                 if let BulkFrame::Fragment(fragment) = frame {
                     bundle.size += fragment.bytes.len();
                 }
-                route.framing.put_bulk(frame, &mut bundle.bytes);
+                frames::put_bulk(frame, &mut bundle.bytes);
                 // TLS delivers only whole records, so later fragments would delay the request.
                 if matches!(frame, BulkFrame::AckRequest(_)) {
                     capacity = 0;

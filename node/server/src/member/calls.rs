@@ -228,13 +228,8 @@ impl<'a> Calls<'a> {
     fn admission_state(&self, call: &Call) -> MemberState {
         let needs_leader = matches!(call.caller, Caller::Client { needs_leader: true, .. });
         let has_leader = !needs_leader || self.member.status.follows_leader();
-        let outdated = self.member.releases.has_old_members();
-        let versions = match call.request.needs_versions() {
-            true => self.member.releases.can_read_versions(&self.member.store()),
-            false => Ok(()),
-        };
         let (ready, learner) = (self.member.waiters.is_ready(), self.member.is_learner());
-        MemberState { ready, has_leader, outdated, learner, versions }
+        MemberState { ready, has_leader, learner }
     }
 
     /// Submits the call's next request to consensus. Also returns its kind, for metrics.
@@ -243,8 +238,7 @@ impl<'a> Calls<'a> {
         route: &mut Route,
     ) -> Result<(PendingRequest<'_>, RequestKind, DueRound<'_>), Failure> {
         let pending = self.member.waiters.begin(route.weight())?;
-        let outdated = self.member.releases.has_old_members();
-        let capacity = self.member.space.capacity().among_old_members(outdated);
+        let capacity = self.member.space.capacity();
         let request = route.consensus_request(pending.id(), capacity, &self.member.limits)?;
         let kind = match request {
             ConsensusRequest::Propose(_) => RequestKind::Proposal,

@@ -16,16 +16,16 @@ use crate::link::Peers;
 pub(crate) const HUNG: &str =
     "the disk makes no progress, while a quorum commits without this member";
 
-/// The latest report of each peer since the last tick. `None` stands for an older release.
+/// The latest report of each peer since the last tick.
 #[derive(Default)]
-pub(crate) struct PeerReports(Mutex<BTreeMap<NodeId, Option<DiskReport>>>);
+pub(crate) struct PeerReports(Mutex<BTreeMap<NodeId, DiskReport>>);
 
 impl PeerReports {
-    pub(crate) fn insert(&self, peer: NodeId, report: Option<DiskReport>) {
+    pub(crate) fn insert(&self, peer: NodeId, report: DiskReport) {
         self.lock().insert(peer, report);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Option<DiskReport>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, DiskReport>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

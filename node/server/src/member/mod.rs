@@ -351,7 +351,6 @@ impl Member {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
         self.names.update(store.members());
         self.members_changed.notify_one();
-        self.releases.forget_removed(store);
         if store.has_removed(self.identity.member) {
             self.removed.notify_one();
         }

@@ -2,78 +2,42 @@
 //!
 //! ```text
 //!   peer handshake --> release too old for the cluster? rejected, with the remedy
-//!                 \--> recorded for consensus and for downgrade requests
+//!                 \--> recorded for consensus and for requests that need a feature level
 //!   the cluster version exceeds this member's release --> the member stops
 //! ```
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_common::version;
-use quorate_core::api::Unavailable;
 use quorate_core::feature::{FeatureLevel, ReportedLevels};
-use quorate_core::link;
 use quorate_core::store::Store;
 use quorate_core::types::NodeId;
-use quorate_core::version::{Release, Releases};
 use tokio::sync::Notify;
 
-/// The releases and feature levels that members have reported.
+/// The feature levels that members have reported, and whether this release may still run.
 #[derive(Debug)]
 pub(crate) struct KnownReleases {
-    reported: Mutex<Releases>,
     levels: Mutex<ReportedLevels>,
-    /// Members that are known to run the first release.
-    old: Mutex<BTreeSet<NodeId>>,
-    /// A lock-free copy of whether `old` is nonempty.
-    has_old: AtomicBool,
     /// Notified when the cluster version no longer admits this release.
     unsupported: Notify,
 }
 
 impl KnownReleases {
-    /// Starts with only this member's own release.
+    /// Starts with only this member's own feature level.
     pub(crate) fn new(own: NodeId) -> Self {
-        let mut reported = Releases::default();
-        reported.note(own, Some(version::RELEASE));
         let mut levels = ReportedLevels::default();
         levels.note(own, FeatureLevel::LATEST);
-        let (reported, levels) = (Mutex::new(reported), Mutex::new(levels));
-        let (old, has_old) = Default::default();
-        Self { reported, levels, old, has_old, unsupported: Notify::new() }
+        Self { levels: Mutex::new(levels), unsupported: Notify::new() }
     }
 
-    /// Records a peer's release, if it reported one, and its feature level.
-    pub(crate) fn record(&self, member: NodeId, release: Option<Release>, level: FeatureLevel) {
-        self.reported().note(member, release);
+    /// Records a peer's feature level.
+    pub(crate) fn record(&self, member: NodeId, level: FeatureLevel) {
         self.levels().note(member, level);
     }
 
     /// Returns the feature levels that members have reported since this one started.
     pub(crate) fn levels(&self) -> MutexGuard<'_, ReportedLevels> {
         self.levels.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Records a peer's protocol version, which implies the commands that it supports.
-    pub(crate) fn record_protocol(&self, member: NodeId, protocol: u64) {
-        let is_old = !link::supports_auth(protocol);
-        self.change_old(|old| _ = if is_old { old.insert(member) } else { old.remove(&member) });
-    }
-
-    /// Stops counting removed members as old ones.
-    pub(crate) fn forget_removed(&self, store: &Store) {
-        self.change_old(|old| old.retain(|member| !store.has_removed(*member)));
-    }
-
-    /// Whether a member is known to run the first release.
-    pub(crate) fn has_old_members(&self) -> bool {
-        self.has_old.load(Ordering::Relaxed)
-    }
-
-    /// Checks that all members can read log entries about the cluster version.
-    pub(crate) fn can_read_versions(&self, store: &Store) -> Result<(), Unavailable> {
-        store.may_require_versions(&self.reported())
     }
 
     /// Handles a change of the cluster version.
@@ -88,15 +52,5 @@ impl KnownReleases {
     /// Waits until the cluster version no longer admits this release.
     pub(crate) async fn unsupported(&self) {
         self.unsupported.notified().await;
-    }
-
-    fn change_old(&self, change: impl FnOnce(&mut BTreeSet<NodeId>)) {
-        let mut old = self.old.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut old);
-        self.has_old.store(!old.is_empty(), Ordering::Relaxed);
-    }
-
-    fn reported(&self) -> MutexGuard<'_, Releases> {
-        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

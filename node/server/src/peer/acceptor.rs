@@ -30,7 +30,7 @@ use tonic::body::Body;
 
 use super::connections::PeerConnections;
 use super::handshake::{self, Handshake, PeerRejection};
-use super::{deferral, identity_check, release_headers};
+use super::{deferral, directory_headers, identity_check, release_headers};
 use crate::link::Peers;
 use crate::member::Member;
 
@@ -106,10 +106,9 @@ impl Acceptor {
     fn accept(
         &self,
         incoming: Handshake,
-        process: Option<Start>,
+        process: Start,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, PeerRejection> {
-        // Release 0.1.0 takes no part in the identity check.
         let removed = self.member.store().has_removed(incoming.from);
         let connections = (!removed).then(|| self.connections(incoming.from)).flatten();
         let connections = connections.ok_or_else(|| incoming.unknown_member())?;
@@ -157,7 +156,8 @@ pub(crate) fn respond(
     }
     let incoming = Handshake::parse(request.headers())?;
     let hello = identity_check::read(incoming.from, incoming.recipient(), request.headers())?;
-    if let Err(deferred) = identity_check::screen(member, hello.as_ref()) {
+    let hello = hello.ok_or_else(directory_headers::missing)?;
+    if let Err(deferred) = identity_check::screen(member, &hello) {
         incoming.check(member.identity)?;
         if let Some(connections) = acceptor.and_then(|it| it.lock().get(&incoming.from).cloned()) {
             connections.wake();
@@ -165,12 +165,12 @@ pub(crate) fn respond(
         return Ok(deferral::response(member, incoming.from, deferred));
     }
     // A handshake for another member can also show that this one is stale.
-    let checked = identity_check::check(member, hello.as_ref());
+    let checked = identity_check::check(member, &hello);
     log_wrong_recipient(incoming, member);
     incoming.check(member.identity)?;
     let mut response = checked
         .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(incoming.to)))
-        .and_then(|acceptor| acceptor.accept(incoming, hello.map(|it| it.from.start), request))
+        .and_then(|acceptor| acceptor.accept(incoming, hello.from.start, request))
         .unwrap_or_else(PeerRejection::into_response);
     identity_check::write(member, incoming.from, response.headers_mut());
     Ok(response)

@@ -15,9 +15,7 @@ use hyper::upgrade::OnUpgrade;
 use quorate_common::clock::{TICK, passed};
 use quorate_common::net::tcp::{self, DialError};
 use quorate_common::stream::Stream;
-use quorate_core::link::{
-    self, ConnectionId, DISK_REPORTS, Input, LinkNotice, Output, PROBES, TWO_WAY,
-};
+use quorate_core::link::{self, ConnectionId, Input, LinkNotice, Output};
 use quorate_core::member;
 use quorate_core::startup::{PeerProcesses, Start};
 use quorate_core::types::Ticks;
@@ -30,7 +28,7 @@ use super::dial::Established;
 use super::handshake::OTHER_CLUSTER;
 use super::reader::Reader;
 use super::{acceptor, dial, dial_failure, probe};
-use crate::link::frames::{Framing, Probe};
+use crate::link::frames::{self, Probe};
 use crate::link::writer::{Sink, Writer};
 use crate::link::{Link, Route};
 use crate::member::Member;
@@ -103,12 +101,7 @@ impl PeerConnections {
     }
 
     /// Takes over an incoming connection whose handshake was accepted.
-    pub(crate) fn accept(
-        self: &Arc<Self>,
-        upgrade: OnUpgrade,
-        protocol: u64,
-        process: Option<Start>,
-    ) {
+    pub(crate) fn accept(self: &Arc<Self>, upgrade: OnUpgrade, protocol: u64, process: Start) {
         let mut state = self.lock();
         state.accepted += 1;
         let number = state.accepted;
@@ -152,11 +145,9 @@ impl PeerConnections {
                 }
             }
             Output::Beat(id, beat) => {
-                if let Some(Route { writer, framing, .. }) = state.route(id) {
-                    let mut bytes = framing.keepalive(&beat);
-                    if framing.0 >= PROBES {
-                        bytes.extend(framing.probe(Probe::Ping(probe::now())));
-                    }
+                if let Some(Route { writer, .. }) = state.route(id) {
+                    let mut bytes = frames::keepalive(&beat);
+                    bytes.extend(frames::probe(Probe::Ping(probe::now())));
                     // A full backlog may drop this, but then the queued bytes show that the
                     // connection is alive.
                     let _ = writer.send(bytes);
@@ -235,10 +226,9 @@ impl PeerConnections {
             self.processes().on_dial_failure(peer, 0);
         }
         let due = self.processes().take_probes(peer, now);
-        let due = due.iter().filter_map(|id| state.route(*id));
-        for Route { writer, framing, .. } in due.filter(|route| route.framing.0 >= PROBES) {
+        for Route { writer, .. } in due.iter().filter_map(|id| state.route(*id)) {
             // If this probe is dropped, the one sent with the next keepalive replaces it.
-            let _ = writer.send(framing.probe(Probe::Ping(now)));
+            let _ = writer.send(frames::probe(Probe::Ping(now)));
         }
     }
 
@@ -279,7 +269,7 @@ impl PeerConnections {
         number: u64,
         upgrade: OnUpgrade,
         protocol: u64,
-        process: Option<Start>,
+        process: Start,
     ) {
         let id = ConnectionId::Accepted(number);
         match acceptor::upgraded(upgrade, self.link.dialer.scale()).await {
@@ -297,26 +287,22 @@ impl PeerConnections {
     async fn serve(self: &Arc<Self>, id: ConnectionId, established: Established) {
         let Established { stream, received, protocol, process } = established;
         let opened = match id {
-            ConnectionId::Dialled(attempt) => Input::Dialled(attempt, protocol),
-            ConnectionId::Accepted(number) => Input::Accepted(number, protocol),
+            ConnectionId::Dialled(attempt) => Input::Dialled(attempt),
+            ConnectionId::Accepted(number) => Input::Accepted(number),
         };
-        let framing = Framing(protocol);
-        stream
-            .tcp()
-            .filter(|_| framing.has_fragments())
-            .into_iter()
-            .for_each(tcp::limit_unsent_data);
+        if let Some(socket) = stream.tcp() {
+            tcp::limit_unsent_data(socket);
+        }
         let (read, writer, mut sink) = split(stream);
-        let token = process.map_or(0, |start| start.token);
-        let route = Route { writer: Arc::new(writer), framing, process: token };
+        let route = Route { writer: Arc::new(writer), process: process.token };
         let has_received = {
             let mut state = self.lock();
             // The state machine may have closed it meanwhile.
             let Some(connection) = state.open.get_mut(&id) else { return };
             connection.route = Some(route.clone());
             let has_received = Arc::clone(&connection.has_received);
-            let replaced = process.map(|it| self.processes().on_open(self.link.peer, id, it));
-            for old in replaced.unwrap_or_default() {
+            let replaced = self.processes().on_open(self.link.peer, id, process);
+            for old in replaced {
                 self.execute(&mut state, Output::Close(old));
                 self.step_in(&mut state, Input::Broken(old, "the peer has restarted".to_owned()));
             }
@@ -326,21 +312,8 @@ impl PeerConnections {
         self.changed.notify_one();
         let peer = self.link.peer;
         tracing::debug!(%peer, "{id} is open, protocol {protocol}");
-        self.member.releases.record_protocol(peer, protocol);
-        if protocol < DISK_REPORTS {
-            self.member.peer_disks.insert(peer, None);
-        }
         let mut reader = Reader::new(&self.member, &self.link, &route, &received);
-        let ended = async {
-            match id {
-                // Before protocol 3, envelopes flow one way. An outgoing connection receives only
-                // the reason why the peer closes it.
-                ConnectionId::Dialled(_) if protocol < TWO_WAY => reader.read_reason(read).await,
-                ConnectionId::Dialled(_) | ConnectionId::Accepted(_) => {
-                    reader.listen(read, &has_received, |input| self.step(input), id).await
-                }
-            }
-        };
+        let ended = reader.listen(read, &has_received, |input| self.step(input), id);
         let reason = tokio::select! {
             // Prefer the peer's reason, which is more informative than a failed write.
             biased;

@@ -4,7 +4,7 @@
 //!   HTTP/1.1 503 Service Unavailable
 //!   quorate-deferred-by: 5f3a.7.91c0     the start of the process that responds
 //! ```
-//! It has no directory headers and no evidence, so older releases also just log it and retry.
+//! It has no directory headers and no evidence, so the recipient records nothing, and retries.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use quorate_core::api::diagnosispb::WarningCause;

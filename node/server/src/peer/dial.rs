@@ -22,7 +22,7 @@ use crate::link::Link;
 use crate::member::Member;
 
 /// The maximum number of bytes read from a peer's rejection message.
-pub(crate) const MAX_REASON_BYTES: usize = 4096;
+const MAX_REASON_BYTES: usize = 4096;
 /// Every release of Quorate serves the handshake's path.
 pub(crate) const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
     serves stale serializable reads and silent watches: restart it as Quorate with --migrate-from-etcd";
@@ -34,8 +34,8 @@ pub(crate) struct Established {
     pub received: Bytes,
     /// The latest protocol that both sides support.
     pub protocol: u64,
-    /// The process at the other end. Release 0.1.0 does not identify it.
-    pub process: Option<Start>,
+    /// The process at the other end.
+    pub process: Start,
 }
 
 /// Connects to the peer of `link` at `url`. `reached` is called before the handshake.
@@ -97,10 +97,10 @@ async fn upgrade(
     if !agreed || !handshake::upgrades(response.headers()) {
         return Err(rejection_text(response).await);
     }
+    let protocol = handshake::common_protocol(response.headers()).map_err(|reason| reason.text)?;
+    let process = process.ok_or_else(|| directory_headers::missing().text)?;
     release_headers::check_and_record(member, peer, response.headers())
         .map_err(|reason| reason.text)?;
-    let protocol =
-        handshake::common_protocol(response.headers()).map_err(|reason| reason.to_string())?;
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
     let parts = upgraded.downcast::<TokioIo<Stream>>();
     let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
@@ -132,6 +132,6 @@ pub(crate) async fn read_error(response: Response<Incoming>) -> PeerRequestError
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_REASON_BYTES).collect().await;
     let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
-    let text = text.unwrap_or_default();
+    let text = handshake::explain_rejection(text.unwrap_or_default());
     PeerRequestError::Rejected(handshake::PeerRejection { status, text, directory: None })
 }

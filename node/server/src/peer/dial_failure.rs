@@ -6,11 +6,12 @@ use quorate_core::api::diagnosispb::DialFailure;
 
 use super::dial::RUNS_ETCD;
 use super::error::PeerRequestError;
-use super::handshake::OTHER_CLUSTER;
+use super::handshake::{OLD_RELEASE, OTHER_CLUSTER};
 
 /// Peers of every release give the reason for a rejection only as text. The first match decides.
-const CAUSES: [(&str, DialFailure); 10] = [
+const CAUSES: [(&str, DialFailure); 11] = [
     (OTHER_CLUSTER, DialFailure::OtherCluster),
+    (OLD_RELEASE, DialFailure::OldRelease),
     (RUNS_ETCD, DialFailure::NotAPeerPort),
     ("this is member ", DialFailure::OtherMember),
     ("data director", DialFailure::DataDirectory),

@@ -6,8 +6,6 @@
 //!   quorate-joined: 1                    the member votes and acknowledges entries
 //!   quorate-refused: replaced            in a response: why the directory is rejected
 //! ```
-//!
-//! Older releases neither send nor read these headers, and are accepted by member ID alone.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use quorate_core::startup::{Earlier, Incarnation, Introduction, RejectReason, Start};
@@ -36,7 +34,8 @@ pub(crate) fn write(introduction: &Introduction, headers: &mut HeaderMap) {
     }
 }
 
-/// Reads the directory headers of `member`. Returns `None` if its release does not send them.
+/// Reads the directory headers of `member`. Returns `None` if there are none, as in a response that
+/// precedes the identity check.
 pub(crate) fn read(
     headers: &HeaderMap,
     member: NodeId,
@@ -54,6 +53,11 @@ pub(crate) fn read(
         return Err(bad_request(format!("invalid handshake: malformed {EARLIER} header")));
     };
     Ok(Some(Introduction { member, start, earlier, joined: headers.contains_key(JOINED) }))
+}
+
+/// The error for a request, or an accepted handshake, without the directory headers.
+pub(crate) fn missing() -> handshake::PeerRejection {
+    handshake::reject(StatusCode::BAD_REQUEST, format!("invalid handshake: {DIRECTORY} is missing"))
 }
 
 pub(crate) fn format_start(Start { directory, number, token }: Start) -> String {

@@ -3,7 +3,7 @@
 //! ```text
 //!   quorate-evidence: voters=8e9e.91bc cut-off= known=5f3a.7.91c0 leads=4.120 joined published
 //! ```
-//! Older releases neither send nor read it. Unknown words are ignored.
+//! Unknown words are ignored.
 
 use std::collections::BTreeSet;
 
@@ -47,10 +47,10 @@ pub(crate) fn write(evidence: &Evidence, headers: &mut HeaderMap) {
     }
 }
 
-/// Reads the header; `None` if the peer's release does not send it.
-pub(crate) fn read(headers: &HeaderMap) -> Result<Option<Evidence>, PeerRejection> {
+/// Reads the header.
+pub(crate) fn read(headers: &HeaderMap) -> Result<Evidence, PeerRejection> {
     let parse = |value: &HeaderValue| parse(value.to_str().ok()?);
-    headers.get(EVIDENCE).map(|value| parse(value).ok_or_else(|| malformed(&EVIDENCE))).transpose()
+    headers.get(EVIDENCE).and_then(parse).ok_or_else(|| malformed(&EVIDENCE))
 }
 
 fn parse(text: &str) -> Option<Evidence> {
@@ -106,7 +106,7 @@ mod tests {
             write(&parse(&format!("{text} future=1")).unwrap(), &mut headers);
             assert_eq!(headers[EVIDENCE], text);
         }
-        assert_eq!(read(&HeaderMap::new()), Ok(None));
+        assert_eq!(read(&HeaderMap::new()), Err(malformed(&EVIDENCE)));
     }
 
     #[test]

@@ -2,17 +2,16 @@
 //!
 //! ```text
 //!   GET /quorate/peer HTTP/1.1          HTTP/1.1 101 Switching Protocols
-//!   upgrade: quorate-peer          -->  quorate-versions: 2-6
+//!   upgrade: quorate-peer          -->  quorate-versions: 6-6
 //!   quorate-cluster: 7c21..             then envelopes
 //!   quorate-from: ..
 //!   quorate-to: ..                      or any other status, with the reason as its body
-//!   quorate-protocol: 2
-//!   quorate-versions: 2-6
+//!   quorate-protocol: 6
+//!   quorate-versions: 6-6
 //! ```
 //!
-//! The first release accepts only `quorate-protocol: 2` and ignores unknown headers. That header
-//! therefore stays 2, and `quorate-versions` lists the supported range. The newest common version
-//! is used. A peer without that header supports only version 2.
+//! `quorate-versions` lists the supported range, and the newest common version is used. Releases
+//! 0.5.0 and 0.6.0 reject a request without `quorate-protocol`, although they ignore its value.
 //!
 //! Members of another cluster are rejected, whether they bootstrapped with another token or took
 //! over a member's address, because their terms and votes are meaningless here (CL-14).
@@ -22,10 +21,10 @@
 use std::cell::Cell;
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
-use quorate_core::link::PROTOCOLS;
 use quorate_core::startup;
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
@@ -36,11 +35,9 @@ use super::directory_headers;
 /// The path of the handshake request.
 pub(crate) const PATH: &str = "/quorate/peer";
 
-/// The protocol version that every release supports. A version covers the handshake, the frames and
-/// the envelopes.
-const BASE_PROTOCOL: u64 = 2;
-/// The versions that this release supports.
-const SUPPORTED: RangeInclusive<u64> = PROTOCOLS;
+/// The versions that this release supports. A version covers the handshake, the frames and the
+/// envelopes.
+const SUPPORTED: RangeInclusive<u64> = 6..=6;
 /// The name of the protocol.
 const NAME: HeaderValue = HeaderValue::from_static("quorate-peer");
 
@@ -54,7 +51,18 @@ const VERSIONS: HeaderName = HeaderName::from_static("quorate-versions");
 pub(crate) const OTHER_CLUSTER: &str = "cluster ID mismatch: founded with another token, or restored from another \
                              backup, or not restored";
 
+/// The error for a peer that supports only older protocol versions.
+pub(crate) const OLD_RELEASE: &str = "Quorate 0.4.0 and older cannot share a cluster with 0.7.0 and \
+    later: upgrade through 0.6.0, or stop all members once and start them with the new release";
+/// How those releases begin their rejection of this one's handshake. No header reports it.
+const OLD_REJECTIONS: [&str; 2] =
+    ["this member speaks protocol 2 ", "this member supports Quorate peer protocol 2 "];
+/// The minimum time between two warnings about the handshakes of such peers, which keep retrying.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 thread_local! {
+    /// When a peer without a common protocol version was last logged.
+    static WARNED: Cell<Option<Instant>> = const { Cell::new(None) };
     /// The last cluster whose rejection was logged. Each member serves its peers on its own thread.
     static LOGGED: Cell<u64> = const { Cell::new(0) };
 }
@@ -101,18 +109,13 @@ pub(crate) fn accept(headers: &mut HeaderMap) {
 
 /// Returns the newest version that both sides support, given the peer's headers.
 pub(crate) fn common_protocol(headers: &HeaderMap) -> Result<u64, PeerRejection> {
-    let theirs = match headers.get(VERSIONS) {
-        Some(versions) => {
-            versions.to_str().ok().and_then(range).ok_or_else(|| malformed(&VERSIONS))?
-        }
-        None if headers.contains_key(VERSION) => {
-            let only = field(headers, &VERSION)?;
-            only..=only
-        }
-        None => BASE_PROTOCOL..=BASE_PROTOCOL,
-    };
+    let Some(versions) = headers.get(VERSIONS) else { return Err(forbid(OLD_RELEASE)) };
+    let theirs = versions.to_str().ok().and_then(range).ok_or_else(|| malformed(&VERSIONS))?;
+    if theirs.end() < SUPPORTED.start() {
+        return Err(forbid(OLD_RELEASE));
+    }
     let newest = *SUPPORTED.end().min(theirs.end());
-    if newest < *SUPPORTED.start().max(theirs.start()) {
+    if newest < *theirs.start() {
         return Err(forbid(format!(
             "this member supports Quorate peer protocol {}, not {}",
             Versions(&SUPPORTED),
@@ -120,6 +123,19 @@ pub(crate) fn common_protocol(headers: &HeaderMap) -> Result<u64, PeerRejection>
         )));
     }
     Ok(newest)
+}
+
+/// Replaces the text with which an old release rejects this one's protocol, because it has no remedy.
+pub(crate) fn explain_rejection(text: String) -> String {
+    let is_old = OLD_REJECTIONS.iter().any(|start| text.starts_with(start));
+    if is_old { OLD_RELEASE.to_owned() } else { text }
+}
+
+fn warn_of_protocol(peer: NodeId, rejection: &PeerRejection) {
+    if WARNED.get().is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+        WARNED.set(Some(Instant::now()));
+        tracing::warn!(%peer, "rejected a peer: {}", rejection.text);
+    }
 }
 
 impl Handshake {
@@ -136,7 +152,7 @@ impl Handshake {
             (CLUSTER, self.cluster.0),
             (FROM, self.from.0),
             (TO, self.to.0),
-            (VERSION, BASE_PROTOCOL),
+            (VERSION, *SUPPORTED.start()),
         ];
         for (name, value) in fields {
             // Hex digits are always valid in a header.
@@ -160,10 +176,9 @@ impl Handshake {
                 "this endpoint requires the Quorate peer protocol",
             ));
         }
-        field(headers, &VERSION)?;
-        let protocol = common_protocol(headers)?;
         let cluster = ClusterId(field(headers, &CLUSTER)?);
         let (from, to) = (NodeId(field(headers, &FROM)?), NodeId(field(headers, &TO)?));
+        let protocol = common_protocol(headers).inspect_err(|it| warn_of_protocol(from, it))?;
         Ok(Self { cluster, from, to, protocol })
     }
 
@@ -283,26 +298,48 @@ mod tests {
         assert_eq!(receive(&headers_of(handshake)).unwrap(), handshake);
     }
 
-    /// Both the request and the response list their versions, except in the first release.
     #[test]
     fn negotiates_newest_common_version() {
         let mut headers = headers_of(Handshake::new(A, B.member));
-        assert_eq!(headers[VERSION], "2", "the first released version takes no other");
-        for (theirs, expected) in [("2-2", BASE_PROTOCOL), ("1-ff", *SUPPORTED.end()), ("2-3", 3)] {
+        assert_eq!(headers[VERSION], "6", "0.5.0 and 0.6.0 require this header");
+        // The first is what those two releases send.
+        for (theirs, expected) in [("2-6", 6), ("1-ff", *SUPPORTED.end())] {
             headers.insert(VERSIONS, HeaderValue::from_static(theirs));
             assert_eq!(receive(&headers).unwrap().protocol, expected, "{theirs}");
         }
         headers.insert(VERSIONS, HeaderValue::from_static("a-b"));
-        assert!(receive(&headers).unwrap_err().text.ends_with("protocol 2 to 6, not 10 to 11"));
-        headers.remove(VERSIONS);
-        assert_eq!(receive(&headers).unwrap().protocol, BASE_PROTOCOL);
+        assert!(receive(&headers).unwrap_err().text.ends_with("protocol 6, not 10 to 11"));
 
         let mut response = HeaderMap::new();
         accept(&mut response);
         assert!(upgrades(&response));
         assert_eq!(common_protocol(&response), Ok(*SUPPORTED.end()));
-        response.remove(VERSIONS);
-        assert_eq!(common_protocol(&response), Ok(BASE_PROTOCOL));
+    }
+
+    #[test]
+    fn an_old_release_gets_the_remedy() {
+        let mut headers = headers_of(Handshake::new(A, B.member));
+        for theirs in ["2-4", "2-5"] {
+            headers.insert(VERSIONS, HeaderValue::from_static(theirs));
+            assert_eq!(receive(&headers), Err(forbid(OLD_RELEASE)), "{theirs}");
+        }
+        headers.remove(VERSIONS);
+        assert_eq!(receive(&headers), Err(forbid(OLD_RELEASE)), "0.1.0 lists no versions");
+    }
+
+    #[test]
+    fn a_rejection_by_an_old_release_is_explained() {
+        // The texts of 0.1.0 to 0.4.0.
+        for text in [
+            "this member speaks protocol 2 of Quorate, not 6",
+            "this member speaks protocol 2 to 4 of Quorate, not 6",
+            "this member supports Quorate peer protocol 2 to 4, not 6",
+            "this member supports Quorate peer protocol 2 to 5, not 6",
+        ] {
+            assert_eq!(explain_rejection(text.to_owned()), OLD_RELEASE);
+        }
+        let newer = "this member supports Quorate peer protocol 7, not 6";
+        assert_eq!(explain_rejection(newer.to_owned()), newer);
     }
 
     #[test]
@@ -319,11 +356,6 @@ mod tests {
         let nothing = receive(&HeaderMap::new()).unwrap_err();
         assert_eq!(nothing.status, StatusCode::UPGRADE_REQUIRED);
         let mut headers = headers_of(Handshake::new(A, B.member));
-        headers.remove(VERSIONS);
-        headers.insert(VERSION, HeaderValue::from_static("1"));
-        let older = receive(&headers).unwrap_err();
-        assert_eq!(older, forbid("this member supports Quorate peer protocol 2 to 6, not 1"));
-        headers = headers_of(Handshake::new(A, B.member));
         headers.insert(VERSIONS, HeaderValue::from_static("2"));
         assert_eq!(receive(&headers).unwrap_err().status, StatusCode::BAD_REQUEST);
         headers = headers_of(Handshake::new(A, B.member));

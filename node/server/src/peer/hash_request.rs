@@ -1,9 +1,9 @@
 //! Requests a peer's keyspace hash, for corruption checks.
 //!
 //! ```text
-//!   GET /quorate/hash HTTP/1.1          HTTP/1.1 200 OK               404: an older release
-//!   the handshake headers          -->  quorate-hash: 7c21..          416: the revision is compacted
-//!   quorate-revision: 2f                quorate-compacted: 11              or in the future
+//!   GET /quorate/hash HTTP/1.1          HTTP/1.1 200 OK               416: the revision is compacted
+//!   the handshake headers          -->  quorate-hash: 7c21..               or in the future
+//!   quorate-revision: 2f                quorate-compacted: 11
 //! ```
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};

@@ -18,25 +18,24 @@ pub(crate) fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
     evidence_header::write(&hello.evidence, headers);
 }
 
-/// Reads the half that `peer` has addressed to `to`. Release 0.1.0 sends none.
+/// Reads the half that `peer` has addressed to `to`. A response has none if the peer did not
+/// reach the check.
 pub(crate) fn read(
     peer: NodeId,
     to: Identity,
     headers: &HeaderMap,
 ) -> Result<Option<Hello>, PeerRejection> {
     let Some(from) = directory_headers::read(headers, peer)? else { return Ok(None) };
-    Ok(Some(Hello::new(to, from, evidence_header::read(headers)?.unwrap_or_default())))
+    Ok(Some(Hello::new(to, from, evidence_header::read(headers)?)))
 }
 
 /// Decides whether the peer's half may be evaluated yet.
-pub(crate) fn screen(member: &Member, hello: Option<&Hello>) -> Result<(), Deferral> {
-    let Some(hello) = hello else { return Ok(()) };
+pub(crate) fn screen(member: &Member, hello: &Hello) -> Result<(), Deferral> {
     member.directory.with(|it| it.screen_hello(hello, &mut member.directory.processes()))
 }
 
 /// Evaluates the peer's half.
-pub(crate) fn check(member: &Member, hello: Option<&Hello>) -> Result<(), PeerRejection> {
-    let Some(hello) = hello else { return Ok(()) };
+pub(crate) fn check(member: &Member, hello: &Hello) -> Result<(), PeerRejection> {
     let outcome = with_standing(member, |admission| admission.on_hello(hello, &member.store()));
     let peer = hello.from.member;
     let own = member.identity.member;
@@ -64,14 +63,9 @@ pub(crate) fn check_response(
     if deferral::read(headers).is_some() {
         member.directory.with(Admission::on_deferred);
     }
-    let hello = read(peer, member.identity, headers)?;
-    screen(member, hello.as_ref()).map_err(|it| forbid(deferral::describe(member, peer, it)))?;
-    if let (Some(reason), None) =
-        (directory_headers::read_rejection(headers), evidence_header::read(headers)?)
-    {
-        with_standing(member, |admission| admission.on_refusal(peer, reason));
-    }
-    check(member, hello.as_ref())
+    let Some(hello) = read(peer, member.identity, headers)? else { return Ok(()) };
+    screen(member, &hello).map_err(|it| forbid(deferral::describe(member, peer, it)))?;
+    check(member, &hello)
 }
 
 /// Builds the rejection for while `member` accepts no connections yet.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   GET /quorate/directory HTTP/1.1     HTTP/1.1 200 OK           412: has another directory
-//!   the handshake headers          -->  quorate-directory: ..     404: an older release
+//!   the handshake headers          -->  quorate-directory: ..     404: etcd
 //!   quorate-directory: ..               quorate-founder: 1
 //! ```
 
@@ -46,10 +46,8 @@ pub(crate) fn respond(headers: &HeaderMap, member: &Member) -> Response<Body> {
 /// its addition yet.
 fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, PeerRejection> {
     let from = Handshake::read(headers, member.identity)?.from;
-    let Some(introduction) = directory_headers::read(headers, from)? else {
-        let text = "missing data directory header".to_owned();
-        return Err(PeerRejection { status: StatusCode::BAD_REQUEST, text, directory: None });
-    };
+    let introduction =
+        directory_headers::read(headers, from)?.ok_or_else(directory_headers::missing)?;
     let screened = member.directory.with(|it| {
         it.screen_join_request(&introduction, &member.store(), &mut member.directory.processes())
     });

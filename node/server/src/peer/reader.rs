@@ -12,12 +12,11 @@ use quorate_core::link::{self, ConnectionId};
 use quorate_core::raft::{self, CodecError, Envelope};
 use quorate_core::startup::Deferral;
 use quorate_core::types::NodeId;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::AsyncRead;
 
 use super::deferral;
-use super::dial::MAX_REASON_BYTES;
 use super::probe::age;
-use crate::link::frames::{Frame, FrameError, Frames, Probe};
+use crate::link::frames::{self, Frame, FrameError, Frames, Probe};
 use crate::link::{Link, Route};
 use crate::member::Member;
 
@@ -50,7 +49,7 @@ impl<'a> Reader<'a> {
         connection: &'a Route,
         received: &[u8],
     ) -> Self {
-        Self { member, link, connection, frames: Frames::new(connection.framing, received) }
+        Self { member, link, connection, frames: Frames::new(received) }
     }
 
     /// Receives envelopes until the connection closes, and returns the reason. Sets `has_received`
@@ -79,20 +78,8 @@ impl<'a> Reader<'a> {
         let name = self.member.names.get(self.link.peer);
         tracing::warn!(peer = %self.link.peer, name, "closed a peer stream: {violation}");
         // This is only for the peer's log output, so it may be dropped.
-        let _ = self.connection.writer.send(self.connection.framing.close(&violation));
+        let _ = self.connection.writer.send(frames::close(&violation));
         violation
-    }
-
-    /// Reads why the peer closes a connection on which it sends nothing else.
-    pub(crate) async fn read_reason(&mut self, stream: impl AsyncRead + Unpin) -> String {
-        let mut reason = self.frames.rest().to_vec();
-        let result = stream.take(MAX_REASON_BYTES as u64).read_to_end(&mut reason).await;
-        // Prefer a reason that arrived before the connection failed.
-        match result {
-            Ok(_) if reason.is_empty() => "connection closed".to_owned(),
-            Err(error) if reason.is_empty() => describe(&error),
-            Ok(_) | Err(_) => String::from_utf8_lossy(&reason).into_owned(),
-        }
     }
 
     async fn receive(
@@ -104,7 +91,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(), Disconnect> {
         let (own, peer, mut is_first) = (self.member.identity.member, self.link.peer, true);
         let (sent, metrics) = (&self.link.metrics.sent, &self.link.metrics.received);
-        let Route { writer, framing, process } = self.connection;
+        let Route { writer, process } = self.connection;
         let mut envelopes = Vec::new();
         // Some bytes may have arrived with the handshake.
         let mut received = self.frames.rest().len();
@@ -135,16 +122,13 @@ impl<'a> Reader<'a> {
                     Frame::Keepalive(beat) => tell(link::Input::Beat(id, beat)),
                     Frame::Probe(Probe::Ping(time)) => {
                         // If this is dropped, the peer only misses one measurement.
-                        let _ = writer.send(framing.probe(Probe::Pong(time)));
+                        let _ = writer.send(frames::probe(Probe::Pong(time)));
                     }
                     Frame::Probe(Probe::Pong(time)) => {
                         sent.round_trips.observe(Duration::from_nanos(age(time)).as_secs_f64());
-                        if !framing.has_fragments() {
-                            self.link.on_round_trip(Duration::from_nanos(age(time)));
-                        }
                         on_probe_response(self.member, peer, time);
                     }
-                    Frame::DiskReport(report) => self.member.peer_disks.insert(peer, Some(report)),
+                    Frame::DiskReport(report) => self.member.peer_disks.insert(peer, report),
                     Frame::Observation(observation) => self.member.view.receive(peer, *observation),
                     Frame::Close(reason) => return Err(Disconnect::Closed(reason)),
                 }

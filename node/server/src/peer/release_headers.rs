@@ -4,8 +4,7 @@
 //!   quorate-release: 3.6
 //!   quorate-feature-level: 1
 //! ```
-//! Both sides of a handshake send them. A member that omits one is accepted until the log contains
-//! an entry that it cannot apply.
+//! Both sides of a handshake send them.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use quorate_common::version;
@@ -14,7 +13,7 @@ use quorate_core::member::Input;
 use quorate_core::types::NodeId;
 use quorate_core::version::Release;
 
-use super::handshake::{PeerRejection, forbid, malformed};
+use super::handshake::{PeerRejection, forbid, malformed, reject};
 use crate::member::Member;
 
 const RELEASE: HeaderName = HeaderName::from_static("quorate-release");
@@ -29,22 +28,17 @@ pub(crate) fn write(headers: &mut HeaderMap) {
     }
 }
 
-/// Reads the peer's release, if it reports one.
-fn read(headers: &HeaderMap) -> Result<Option<Release>, PeerRejection> {
-    let Some(value) = headers.get(RELEASE) else { return Ok(None) };
-    match value.to_str().ok().and_then(Release::parse) {
-        Some(release) => Ok(Some(release)),
-        None => Err(PeerRejection {
-            status: StatusCode::BAD_REQUEST,
-            text: format!("invalid handshake: {RELEASE} is not a version such as 3.6"),
-            directory: None,
-        }),
-    }
+fn read(headers: &HeaderMap) -> Result<Release, PeerRejection> {
+    let text = headers.get(RELEASE).and_then(|value| value.to_str().ok());
+    text.and_then(Release::parse).ok_or_else(|| {
+        let text = format!("invalid handshake: {RELEASE} is not a version such as 3.6");
+        reject(StatusCode::BAD_REQUEST, text)
+    })
 }
 
 fn read_level(headers: &HeaderMap) -> Result<FeatureLevel, PeerRejection> {
-    let Some(value) = headers.get(FEATURE_LEVEL) else { return Ok(FeatureLevel::BASE) };
-    let level = value.to_str().ok().and_then(|text| text.parse().ok());
+    let text = headers.get(FEATURE_LEVEL).and_then(|value| value.to_str().ok());
+    let level = text.and_then(|text| text.parse().ok());
     level.map(FeatureLevel).ok_or_else(|| malformed(&FEATURE_LEVEL))
 }
 
@@ -56,7 +50,7 @@ pub(crate) fn check_and_record(
 ) -> Result<(), PeerRejection> {
     check(member, other, headers)?;
     let release = read(headers)?;
-    member.releases.record(other, release, read_level(headers)?);
+    member.releases.record(other, read_level(headers)?);
     member.inbox.push(Input::PeerRelease(other, release));
     Ok(())
 }
@@ -75,25 +69,7 @@ pub(crate) fn check(
              {level}: upgrade it to a later release of Quorate"
         )));
     }
-    let rejection = {
-        let store = member.store();
-        match release {
-            Some(release) => store.version().admit(release).err().map(|error| error.to_string()),
-            None => store.needs_versions().then(|| {
-                "release 0.1.0 cannot read this cluster's Raft log, which contains cluster \
-                 version entries: upgrade the member to a later release of Quorate"
-                    .to_owned()
-            }),
-        }
-    };
-    if let Some(text) = rejection {
-        return Err(PeerRejection {
-            status: StatusCode::PRECONDITION_FAILED,
-            text,
-            directory: None,
-        });
-    }
-    Ok(())
+    member.store().version().admit(release).map_err(|error| forbid(error.to_string()))
 }
 
 #[cfg(test)]
@@ -101,11 +77,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn release_header_round_trips_and_is_optional() {
+    fn release_header_round_trips_and_is_required() {
         let mut headers = HeaderMap::new();
-        assert_eq!(read(&headers), Ok(None));
+        assert!(read(&headers).is_err());
         write(&mut headers);
-        assert_eq!(read(&headers), Ok(Some(version::RELEASE)));
+        assert_eq!(read(&headers), Ok(version::RELEASE));
         for wrong in ["", "new", "3", "3.6.0.0"] {
             headers.insert(RELEASE, HeaderValue::from_static(wrong));
             assert!(read(&headers).is_err(), "{wrong:?}");
@@ -113,9 +89,9 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_feature_level_is_the_base_level() {
+    fn feature_level_header_round_trips_and_is_required() {
         let mut headers = HeaderMap::new();
-        assert_eq!(read_level(&headers), Ok(FeatureLevel::BASE));
+        assert!(read_level(&headers).is_err());
         write(&mut headers);
         assert_eq!(read_level(&headers), Ok(FeatureLevel::LATEST));
         headers.insert(FEATURE_LEVEL, HeaderValue::from_static("new"));

@@ -1,14 +1,17 @@
 //! Fuzzes the handshake and frame parsers.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use quorate_core::link::Beat;
+use quorate_core::link::bulk::Ack;
+use quorate_core::raft::{Envelope, Message};
 use quorate_core::startup::{Earlier, Incarnation, Introduction, Start};
-use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::types::{ClusterId, NodeId, Term};
 use quorate_core::wal::Identity;
 use quorate_fuzz::fuzz::Fuzz;
 
 use super::handshake::{self, Handshake};
 use super::{directory_headers, evidence_header};
-use crate::link::frames::{Frame, FrameError, Frames, Framing, Probe};
+use crate::link::frames::{self, Frame, FrameError, Frames, Probe};
 
 const US: Identity = Identity { cluster: ClusterId(7), member: NodeId(2) };
 
@@ -45,10 +48,10 @@ fn fuzz_greetings() {
         let headers = headers(input);
         let _ = handshake::common_protocol(&headers);
         let _ = directory_headers::read_rejection(&headers);
-        if let Ok(Some(evidence)) = evidence_header::read(&headers) {
+        if let Ok(evidence) = evidence_header::read(&headers) {
             let mut again = HeaderMap::new();
             evidence_header::write(&evidence, &mut again);
-            assert_eq!(evidence_header::read(&again), Ok(Some(evidence)));
+            assert_eq!(evidence_header::read(&again), Ok(evidence));
         }
         let Ok(parsed) = Handshake::read(&headers, US) else { return };
         if let Ok(Some(sent)) = directory_headers::read(&headers, parsed.from) {
@@ -62,33 +65,35 @@ fn fuzz_greetings() {
 /// The decoded frames must not depend on where the stream is split.
 #[test]
 fn fuzz_frames() {
-    let envelope = [&4_u32.to_be_bytes()[..], b"\x08\x01\x10\x02"].concat();
+    let message = Message::HeartbeatResponse { read_round: 0 };
+    let mut envelope = Vec::new();
+    frames::put(
+        &Envelope { from: NodeId(1), to: US.member, term: Term(1), message },
+        &mut envelope,
+    );
     let seeds = [
-        Framing(5).probe(Probe::Ping(9)),
-        Framing(5).probe(Probe::Pong(9)),
-        Framing(5).close("it stops"),
-        Framing(6).probe(Probe::Ping(9)),
-        [&16_u32.to_be_bytes()[..], &[7; 16]].concat(),
+        frames::probe(Probe::Ping(9)),
+        frames::probe(Probe::Pong(9)),
+        frames::close("it stops"),
+        frames::keepalive(&Beat { name: 7, heard: vec![7] }),
+        frames::ack(Ack { id: 4, micros: 9 }),
         envelope,
     ];
     let all = seeds.concat();
     Fuzz::new("frames").seeds(seeds.into_iter().chain([all])).run(|stream| {
-        for framing in [2, 5, 6].map(Framing) {
-            let (whole, halves) = (stream.len(), stream.len() / 2);
-            assert_eq!(decode_split(stream, framing, whole), decode_split(stream, framing, halves));
-        }
+        assert_eq!(decode_split(stream, stream.len()), decode_split(stream, stream.len() / 2));
+        // A mutation almost never passes a checksum, so the input also serves as one valid frame.
+        let Some((marks, content)) = stream.split_first() else { return };
+        let valid = frames::frame(u32::from(marks & 0xf0) << 24, content);
+        assert_eq!(decode_split(&valid, valid.len()), decode_split(&valid, valid.len() / 2));
     });
 }
 
-fn decode_split(
-    stream: &[u8],
-    framing: Framing,
-    split: usize,
-) -> (Vec<String>, Option<FrameError>) {
+fn decode_split(stream: &[u8], split: usize) -> (Vec<String>, Option<FrameError>) {
     let (mut decoded, mut rest) = (Vec::new(), Vec::new());
     for piece in [&stream[..split], &stream[split..]] {
         rest.extend_from_slice(piece);
-        let mut frames = Frames::new(framing, &rest);
+        let mut frames = Frames::new(&rest);
         let result = frames.each(|frame: Frame<'_>| {
             decoded.push(format!("{frame:?}"));
             Ok::<_, FrameError>(())

@@ -150,7 +150,7 @@ impl JoinLog {
                 format!("{peer} recorded another data directory for this member")
             }
             Some(startup::JoinReply::CannotTell) => {
-                format!("{peer} runs etcd, or a release without join checks")
+                format!("{peer} runs etcd, or Quorate 0.1.0, which must first be upgraded to 0.6.0")
             }
         });
         let others = others.collect::<Vec<_>>().join(", ");

@@ -72,7 +72,6 @@ struct Connection {
     unanswered: bool,
     /// The boot numbers of the two processes, which outlast their ownership.
     boots: [u64; 2],
-    has_fragments: bool,
     sent: u64,
     /// What is in flight to each of the two ends, in the order in which it was sent.
     signals: [VecDeque<Signal>; 2],
@@ -132,7 +131,6 @@ impl Connections {
             muted,
             unanswered,
             boots: [dialler.boot, 0],
-            has_fragments: false,
             sent: 0,
             signals,
         };
@@ -165,15 +163,9 @@ impl Connections {
         }
     }
 
-    /// Records that the handshake has negotiated fragments.
-    pub(crate) fn enable_fragments(&mut self, end: End) {
-        self.all[end.connection].has_fragments = true;
-    }
-
-    /// Returns the process at an end, if the connection carries fragments.
-    pub(crate) fn channel_process(&self, end: End) -> Option<u64> {
-        let connection = &self.all[end.connection];
-        connection.has_fragments.then_some(connection.boots[end.side])
+    /// Returns the boot number of the process at an end.
+    pub(crate) fn process(&self, end: End) -> u64 {
+        self.all[end.connection].boots[end.side]
     }
 
     /// Returns the source of random decisions about what is sent from an end.

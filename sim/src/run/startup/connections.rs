@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate_core::link::{self, Beat, ConnectionId, TWO_WAY};
+use quorate_core::link::{self, Beat, ConnectionId};
 use quorate_core::member::Input;
 use quorate_core::startup::{Deferral, HandshakeError, Hello, Start};
 use quorate_core::types::{NodeId, Ticks};
@@ -100,7 +100,7 @@ fn dial(cluster: &mut Cluster, at: usize, peer: NodeId, to: usize, attempt: u64)
         return link::Input::Failed(attempt, String::new());
     }
     connect(cluster, at, to, attempt);
-    link::Input::Dialled(attempt, TWO_WAY)
+    link::Input::Dialled(attempt)
 }
 
 /// Returns the heartbeat with which the other end confirms this one, if the connection works.
@@ -167,7 +167,7 @@ fn connect(cluster: &mut Cluster, at: usize, to: usize, attempt: u64) {
         ours.connections.insert((peer, own), Remote { machine, boot: theirs.boot, id });
         // The release in a handshake tells a member without a keyspace that it may ask this peer.
         if ours.store.members().is_empty() {
-            ours.inbox.push(Input::PeerRelease(peer, Some(version::Release::FIRST)));
+            ours.inbox.push(Input::PeerRelease(peer, version::Release::FIRST));
         }
         for replaced in ours.processes.on_open(peer, own, process(theirs)) {
             close(ours, peer, replaced);

@@ -20,8 +20,8 @@ impl Node {
         if verb == "hears" {
             let of = words.next()? == "of";
             let peer = words.node().filter(|_| of).ok_or("n1 hears of which node?")?;
-            let release = words.next()?;
-            self.handle([Input::PeerRelease(peer, Release::parse(release))]);
+            let release = Release::parse(words.next()?).ok_or("expected a version such as 3.6")?;
+            self.handle([Input::PeerRelease(peer, release)]);
             return Ok(());
         }
         let target = match words.next()? {

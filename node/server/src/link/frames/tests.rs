@@ -3,8 +3,6 @@ use quorate_core::types::{NodeId, Term};
 
 use super::*;
 
-const OLD: Framing = Framing(FRAGMENTS - 1);
-
 /// Returns envelopes of various sizes, and the stream that frames them.
 fn sample() -> (Vec<Vec<u8>>, Vec<u8>) {
     let (mut envelopes, mut stream) = (Vec::new(), Vec::new());
@@ -13,7 +11,7 @@ fn sample() -> (Vec<Vec<u8>>, Vec<u8>) {
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(3), message };
         let mut encoded = Vec::new();
         raft::encode(&envelope, &mut encoded);
-        assert_eq!(OLD.put(&envelope, &mut stream), encoded.len());
+        assert_eq!(put(&envelope, &mut stream), encoded.len());
         envelopes.push(encoded);
     }
     (envelopes, stream)
@@ -29,7 +27,7 @@ async fn decode_chunks(
     stream: &[u8],
     sizes: &[usize],
 ) -> Result<(Vec<Vec<u8>>, usize), FrameError> {
-    let (mut frames, mut decoded) = (Frames::new(Framing(2), &[]), Vec::new());
+    let (mut frames, mut decoded) = (Frames::new(&[]), Vec::new());
     let (mut rest, mut sizes) = (stream, sizes.iter().cycle());
     while !rest.is_empty() {
         let size = *sizes.next().unwrap();
@@ -58,18 +56,24 @@ async fn truncated_envelope_stays_buffered() {
     let (mut envelopes, stream) = sample();
     let last = envelopes.pop().unwrap();
     let (out, left) = decode_chunks(&stream[..stream.len() - 1], &[1000]).await.unwrap();
-    assert_eq!((out, left), (envelopes, HEAD + last.len() - 1));
+    assert_eq!((out, left), (envelopes, HEADER_LEN + last.len() - 1));
+}
+
+/// Returns a valid header that announces `length` bytes.
+fn header(length: u32) -> Vec<u8> {
+    let covered = [length, 0].map(u32::to_be_bytes).concat();
+    [&covered[..], &crc32c(&covered).to_be_bytes()].concat()
 }
 
 #[tokio::test]
 async fn announced_length_is_bounded_and_not_allocated() {
     let announced = u32::try_from(MAX_ENVELOPE).unwrap();
-    let mut frames = Frames::new(Framing(2), &[]);
-    let mut bytes = &announced.to_be_bytes()[..];
+    let mut frames = Frames::new(&[]);
+    let mut bytes = &header(announced)[..];
     frames.read(&mut bytes).await.unwrap();
     frames.each(|_| Err(FrameError::Envelope(0))).unwrap();
     assert!(frames.buffer.capacity() <= 2 * READ_BYTES, "{}", frames.buffer.capacity());
-    let oversized = decode_chunks(&(announced + 1).to_be_bytes(), &[1]).await;
+    let oversized = decode_chunks(&header(announced + 1), &[1]).await;
     assert_eq!(oversized, Err(FrameError::Envelope(MAX_ENVELOPE + 1)));
 }
 
@@ -78,11 +82,10 @@ fn control_frames_interleave_with_envelopes() {
     let (envelopes, stream) = sample();
     let beat = Beat { name: 1 << 60, heard: vec![7; MAX_CONNECTIONS] };
     let probes = [Probe::Ping(1 << 40), Probe::Pong(7)];
-    let received =
-        [&stream[..], &OLD.keepalive(&beat), &probes.map(|it| OLD.probe(it)).concat()].concat();
-    let received = [received, OLD.close("enough")].concat();
+    let received = [&stream[..], &keepalive(&beat), &probes.map(probe).concat()].concat();
+    let received = [received, close("enough")].concat();
     let mut decoded = Vec::new();
-    let mut frames = Frames::new(OLD, &received);
+    let mut frames = Frames::new(&received);
     let take = |frame: Frame<'_>| {
         decoded.push(format!("{frame:?}"));
         Ok::<_, FrameError>(())
@@ -93,21 +96,12 @@ fn control_frames_interleave_with_envelopes() {
     assert_eq!(decoded[envelopes.len()..], others.map(|frame| format!("{frame:?}")));
     assert!(frames.rest().is_empty());
 
-    assert_eq!(Framing(2).close("enough"), b"enough");
-    for (two_way, length, error) in [
-        (true, 0, FrameError::Keepalive(0)),
-        (true, 9, FrameError::Keepalive(9)),
-        (true, MAX_KEEPALIVE + NUMBER, FrameError::Keepalive(MAX_KEEPALIVE + NUMBER)),
-        (false, 8, FrameError::Envelope(IS_CONTROL as usize + 8)),
-    ] {
-        let bytes = OLD.frame(IS_CONTROL, &vec![0; length]);
-        assert_eq!(
-            Frames::new(if two_way { OLD } else { Framing(2) }, &bytes).each(|_| Ok(())),
-            Err(error)
-        );
+    for length in [0, 9, MAX_KEEPALIVE + NUMBER] {
+        let bytes = frame(IS_CONTROL, &vec![0; length]);
+        assert_eq!(Frames::new(&bytes).each(|_| Ok(())), Err(FrameError::Keepalive(length)));
     }
-    let short = OLD.frame(IS_CONTROL | IS_PROBE, &[0; PROBE_LEN - 1]);
-    assert_eq!(Frames::new(OLD, &short).each(|_| Ok(())), Err(FrameError::Probe(PROBE_LEN - 1)));
+    let short = frame(IS_CONTROL | IS_PROBE, &[0; PROBE_LEN - 1]);
+    assert_eq!(Frames::new(&short).each(|_| Ok(())), Err(FrameError::Probe(PROBE_LEN - 1)));
 }
 
 #[tokio::test]
@@ -116,8 +110,8 @@ async fn large_buffer_is_freed_when_empty() {
         let message = Message::Custom(Custom::Forward { command: vec![7; size].into() });
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(3), message };
         let mut stream = Vec::new();
-        OLD.put(&envelope, &mut stream);
-        let (mut frames, mut rest, mut decoded) = (Frames::new(OLD, &[]), &stream[..], Vec::new());
+        put(&envelope, &mut stream);
+        let (mut frames, mut rest, mut decoded) = (Frames::new(&[]), &stream[..], Vec::new());
         while frames.read(&mut rest).await.unwrap() > 0 {
             let take = |frame: Frame<'_>| {
                 decoded.push(content(&frame).len());
@@ -125,28 +119,28 @@ async fn large_buffer_is_freed_when_empty() {
             };
             frames.each(take).unwrap();
         }
-        assert_eq!(decoded, [stream.len() - HEAD]);
+        assert_eq!(decoded, [stream.len() - HEADER_LEN]);
         assert!(frames.size <= MAX_IDLE_BUFFER, "{} after {size}", frames.size);
     }
 }
 
 /// Returns one frame of each kind, with what it decodes to.
 fn checksummed_frames() -> Vec<(Vec<u8>, String)> {
-    let (framing, beat) = (Framing(FRAGMENTS), Beat { name: 1, heard: vec![2] });
+    let beat = Beat { name: 1, heard: vec![2] };
     let report = DiskReport::decode(&[1; DiskReport::BYTES]);
     let start = Position { message: 1 << 40, offset: 70_000 };
     let bulk = |frame| {
         let mut bytes = Vec::new();
-        framing.put_bulk(frame, &mut bytes);
+        put_bulk(frame, &mut bytes);
         (bytes, Frame::Bulk(frame))
     };
     let frames = [
-        (framing.frame(0, b"envelope"), Frame::Envelope(b"envelope")),
-        (framing.keepalive(&beat), Frame::Keepalive(beat)),
-        (framing.probe(Probe::Pong(3)), Frame::Probe(Probe::Pong(3))),
-        (framing.disk_report(report), Frame::DiskReport(report)),
-        (framing.close("enough"), Frame::Close("enough".to_owned())),
-        (framing.ack(Ack { id: 4, micros: 9 }), Frame::Ack(Ack { id: 4, micros: 9 })),
+        (frame(0, b"envelope"), Frame::Envelope(b"envelope")),
+        (keepalive(&beat), Frame::Keepalive(beat)),
+        (probe(Probe::Pong(3)), Frame::Probe(Probe::Pong(3))),
+        (disk_report(report), Frame::DiskReport(report)),
+        (close("enough"), Frame::Close("enough".to_owned())),
+        (ack(Ack { id: 4, micros: 9 }), Frame::Ack(Ack { id: 4, micros: 9 })),
         bulk(BulkFrame::AckRequest(5)),
         bulk(BulkFrame::Fragment(Fragment { start, is_last: false, bytes: b"first" })),
         bulk(BulkFrame::Fragment(Fragment { start, is_last: true, bytes: b"last" })),
@@ -159,7 +153,7 @@ fn checksummed_frames() -> Vec<(Vec<u8>, String)> {
 fn any_flipped_bit_fails_a_checksum_without_further_input() {
     let decode = |bytes: &[u8]| {
         let mut decoded = Vec::new();
-        let result = Frames::new(Framing(FRAGMENTS), bytes).each(|frame| {
+        let result = Frames::new(bytes).each(|frame| {
             decoded.push(format!("{frame:?}"));
             Ok::<_, FrameError>(())
         });

@@ -113,7 +113,7 @@ impl Threads {
             MemberParts { directory, waiters, status, members, auth, space, store, lacks_store };
         let member = Arc::new(Member::new(&settings, config, parts));
         member.inbox.push_all(member.waiters.catch_up().into_iter().collect());
-        member.inbox.push(Input::PeerRelease(identity.member, Some(version::RELEASE)));
+        member.inbox.push(Input::PeerRelease(identity.member, version::RELEASE));
         let hub = HubThread::new(hub, Arc::clone(&member));
         let wal = recovered.wal;
         let parts = Parts {
