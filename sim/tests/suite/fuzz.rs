@@ -46,6 +46,11 @@ fn stored() -> Vec<String> {
 fn fuzz_plans() {
     // Each line becomes a fault or an operation, which are much larger than its shortest text.
     let seeds = stored().into_iter().chain((1..20).map(|seed| Plan::draw(seed).to_string()));
+    let released = [
+        include_str!("../released/8d68eb8c/seed-12.format-2.plan"),
+        include_str!("../released/8d68eb8c/seed-29.format-3.plan"),
+    ];
+    let seeds = seeds.chain(released.map(str::to_owned));
     Fuzz::new("plans").seeds(seeds).words(WORDS).memory(1000).tried(5000).run(|text| {
         match String::from_utf8_lossy(text).parse::<Plan>() {
             Ok(plan) => assert_eq!(plan.to_string().parse(), Ok(plan)),

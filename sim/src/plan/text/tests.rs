@@ -51,7 +51,7 @@ fn the_reference_has_every_keyword() {
     };
     let mut keywords: Vec<&str> =
         sources.iter().flat_map(|it| it.split('"')).filter(is_keyword).collect();
-    assert!(keywords.len() > 180);
+    assert!(keywords.len() > 200);
     keywords.retain(|keyword| !documented.contains(keyword));
     assert!(keywords.is_empty(), "docs/plans.md lacks {keywords:?}");
 }

@@ -209,7 +209,10 @@ fn translate(words: &[&str], is_written: bool) -> Translation {
 }
 
 fn translate_expected_bug(bug: &str, invariant: &str) -> Translation {
-    let invariant = find(RENAMED_INVARIANTS, invariant).map_or(invariant, |it| it.name());
+    let invariant = match find(RENAMED_INVARIANTS, invariant) {
+        Some(renamed) => renamed.name(),
+        None => invariant,
+    };
     if bug.parse::<Bug>().is_err() {
         Translation::Warning("this planted bug no longer exists".to_owned())
     } else if Invariant::ALL.iter().all(|it| it.name() != invariant) {

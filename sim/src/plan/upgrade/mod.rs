@@ -51,11 +51,13 @@ fn read_format3(old: Upgraded<'_>) -> Result<Parsed, PlanError> {
 }
 
 /// Whether this is the header of an experiment whose lines are in plan format 3.
+#[cfg(not(target_family = "wasm"))]
 pub(crate) fn is_old_experiment(header: &str) -> bool {
     header.split_whitespace().eq(["quorate", "experiment", "1"])
 }
 
 /// Returns the plan of one variant of the experiment with this header, in the current format.
+#[cfg(not(target_family = "wasm"))]
 pub(crate) fn experiment_variant<'a>(header: &str, lines: &[Source<'a>]) -> Upgraded<'a> {
     let statements = Statement::all(lines);
     if is_old_experiment(header) {
