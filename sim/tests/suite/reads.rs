@@ -82,7 +82,7 @@ fn compaction_retains_the_values_of_slow_readers_and_watchers() {
     let watcher = "op 901 client 1 think 0s watch s0 k1.. prev; \
                    op 902 client 1 think 1s pace s0 400ms";
     for client in ["slow-read-every 1", watcher] {
-        let counters = run(plan(&format!("retained-records on; {client}")));
+        let counters = run(plan(client));
         assert!(counters.get(Counter::BytesRetained) > 0, "{client}");
         assert_eq!(counters.get(Counter::ResponsesCompacted), 0);
         assert_eq!(counters.get(Counter::WatchesResumed), 0);
