@@ -42,10 +42,9 @@ UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",car
 # A run with a planted bug (BUG=name) uses a copy of the source that contains all bugs.
 PLANTED = $(BUGS) cargo $(SIMULATOR_RUN)
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
-GENERATE = $(if $(GENERATOR),--generator $(GENERATOR))
 SKIP_CHECKS = $(if $(IGNORE),--ignore '$(IGNORE)')
 READ_PLAN = $(call option,--plan,PLAN)
-SOURCE = $(or $(READ_PLAN),--seed $(SEED)) $(GENERATE) $(SKIP_CHECKS)
+SOURCE = $(or $(READ_PLAN),--seed $(SEED)) $(SKIP_CHECKS)
 SAVE = $(call option,--out,OUT)
 
 .PHONY: help
@@ -97,11 +96,11 @@ shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name 
 	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(SAVE)
 
 sweep: ## Simulate a range of seeds (SEEDS=1..1000 PLAN=file COUNTERS=1 ENGINE=raw|madsim BUG=name IGNORE=checks RELEASE=1 PGO=1)
-	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(or $(ENGINE),raw) $(GENERATE) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
+	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(or $(ENGINE),raw) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
 	  $(READ_PLAN) $(if $(COUNTERS),--counters)
 
 explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 RELEASE=1 PGO=1)
-	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(GENERATE) \
+	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) \
 	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
 
 startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file; BUG=name OUT=file)

@@ -83,8 +83,6 @@ enum Command {
         /// Use only this simulation engine: raw or madsim (default: both).
         #[arg(long)]
         engine: Option<Engine>,
-        #[command(flatten)]
-        generator: cli::source::GeneratorArg,
     },
 }
 
@@ -107,9 +105,7 @@ fn main() -> ExitCode {
         Command::Speed(args) => cli::speed::speed(&args),
         Command::Startup(args) => cli::startup::startup(&args),
         Command::Plan(args) => cli::source::print_plan(&args),
-        Command::Hash { seeds, engine, generator } => {
-            cli::sweep::print_hashes(&seeds, engine, generator.value())
-        }
+        Command::Hash { seeds, engine } => cli::sweep::print_hashes(&seeds, engine),
     };
     match result {
         Ok(true) => ExitCode::SUCCESS,

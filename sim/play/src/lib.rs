@@ -19,7 +19,7 @@ mod wasm;
 
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
-use quorate_sim::plan::generator::Generator;
+use quorate_sim::plan::generator::Generated;
 use quorate_sim::plan::text::Parsed;
 use quorate_sim::search::bugs::has_planted_bugs;
 use serde::Deserialize;
@@ -105,7 +105,7 @@ impl Playground {
                 let recorded = || bug?.seed();
                 let seed =
                     seed.or_else(recorded).ok_or("no failing seed is recorded for this bug")?;
-                let plan = Generator::Current.plan(seed, bug).to_string();
+                let plan = Generated::new(seed, bug).plan.to_string();
                 Ok(json!({ "seed": seed, "plan": plan }))
             }
             PageRequest::Transcript { text } => Ok(golden::story(&text)),

@@ -18,7 +18,6 @@ use quorate_sim::search::shrink::Budget;
 
 use super::bugs::read_seeds;
 use super::shrink::runs_bar;
-use super::source::GeneratorArg;
 use crate::{CliError, CliResult, check_build, file_error};
 
 /// The default of `--runs` with `--compare`.
@@ -43,8 +42,6 @@ pub(crate) struct ExploreArgs {
     /// Directory in which to save a failing plan.
     #[arg(long, default_value = FOLDER)]
     folder: PathBuf,
-    #[command(flatten)]
-    generator: GeneratorArg,
     /// Number of parallel runs (default: the number of CPUs).
     #[arg(long)]
     threads: Option<usize>,
@@ -71,7 +68,7 @@ pub(crate) fn explore(args: &ExploreArgs) -> CliResult {
     if let Some(count) = args.compare {
         return compare(args, count, seed, threads);
     }
-    let mut search = Search::new(seed, args.bug, args.generator.value());
+    let mut search = Search::new(seed, args.bug);
     let bar = runs_bar("{spinner} {elapsed} {pos} runs");
     let (start, time) = (Instant::now(), Duration::from_secs(60 * args.minutes));
     let found =

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_sim::base::bug::Bug;
-use quorate_sim::plan::generator::Generator;
+use quorate_sim::plan::generator::Generated;
 use quorate_sim::plan::text::Parsed;
 use quorate_sim::plan::{Ignored, Plan};
 use quorate_sim::search::origin::Origin;
@@ -22,8 +22,6 @@ pub(crate) struct Source {
     /// Read the plan from this file instead of generating one from a seed.
     #[arg(long)]
     plan: Option<PathBuf>,
-    #[command(flatten)]
-    generator: GeneratorArg,
     #[command(flatten)]
     ignore: IgnoreArg,
 }
@@ -44,20 +42,6 @@ pub(crate) fn show_ignored(ignored: Ignored) {
 }
 
 #[derive(Args)]
-pub(crate) struct GeneratorArg {
-    /// Plans that seeds generate: current, or 0.5, 0.4 or 0.3 for those of that release
-    /// (default: current).
-    #[arg(long = "generator", value_name = "GENERATOR", value_parser = generator)]
-    explicit: Option<Generator>,
-}
-
-impl GeneratorArg {
-    pub(crate) fn value(&self) -> Generator {
-        self.explicit.unwrap_or(Generator::Current)
-    }
-}
-
-#[derive(Args)]
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     source: Source,
@@ -68,13 +52,16 @@ pub(crate) struct PlanArgs {
 
 pub(crate) fn print_plan(args: &PlanArgs) -> CliResult {
     show(&args.source.read(args.bug)?);
+    if let (Some(seed), None) = (args.source.seed, &args.source.plan) {
+        say!("# Scenarios: {}", Generated::new(seed, args.bug).scenarios.join(", "));
+    }
     Ok(true)
 }
 
 impl Source {
     pub(crate) fn read(&self, planted: Option<Bug>) -> Result<Plan, CliError> {
         let mut plan = match &self.plan {
-            None => self.generator.value().plan(self.seed.unwrap_or_default(), planted),
+            None => Generated::new(self.seed.unwrap_or_default(), planted).plan,
             Some(file) => {
                 let Parsed { plan, warnings, .. } = read_plan(file)?;
                 self.warn(&warnings);
@@ -94,7 +81,7 @@ impl Source {
     }
 
     pub(crate) fn origin(&self) -> Origin {
-        let seed = Origin::Seed(self.seed.unwrap_or_default(), self.generator.value());
+        let seed = Origin::Seed(self.seed.unwrap_or_default());
         self.plan.clone().map_or(seed, Origin::File)
     }
 }
@@ -122,15 +109,5 @@ fn first_messages(all: &str) -> String {
     match all.lines().skip(MAX_MESSAGES).count() {
         0 => first,
         more => format!("{first}\nand {more} more lines"),
-    }
-}
-
-fn generator(name: &str) -> Result<Generator, &'static str> {
-    match name {
-        "current" => Ok(Generator::Current),
-        "0.5" => Ok(Generator::V0_5),
-        "0.4" => Ok(Generator::V0_4),
-        "0.3" => Ok(Generator::Format2),
-        _ => Err("expected current, 0.5, 0.4 or 0.3"),
     }
 }

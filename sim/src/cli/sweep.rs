@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::SECOND;
-use quorate_sim::plan::generator::Generator;
 use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::search::sweep::{Sweep, Tally};
@@ -15,7 +14,7 @@ use quorate_sim::search::sweep::{Sweep, Tally};
 use super::counters::is_terminal;
 use super::plan_sweep::PlanSweep;
 use super::shrink::shrink_failure;
-use super::source::{GeneratorArg, IgnoreArg, show_ignored};
+use super::source::{IgnoreArg, show_ignored};
 use crate::{CliResult, check_build, progress, show};
 
 #[derive(Args)]
@@ -24,7 +23,7 @@ pub(crate) struct SweepArgs {
     #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..1001")]
     seeds: Range<u64>,
     /// Run this plan file with each seed, and save the failing plans in target/sweep.
-    #[arg(long, conflicts_with = "GeneratorArg")]
+    #[arg(long)]
     plan: Option<PathBuf>,
     /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
     #[arg(long, default_value_t = Engine::Raw)]
@@ -39,8 +38,6 @@ pub(crate) struct SweepArgs {
     #[arg(long)]
     counters: bool,
     #[command(flatten)]
-    generator: GeneratorArg,
-    #[command(flatten)]
     ignore: IgnoreArg,
     /// Number of parallel runs (default: the number of CPUs).
     #[arg(long)]
@@ -54,7 +51,6 @@ pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
-    sweep.generator = args.generator.value();
     sweep.threads = args.threads.unwrap_or(sweep.threads);
     let read = |file| PlanSweep::read(file, args.ignore.checks);
     let file = args.plan.as_deref().map(read).transpose()?;
@@ -98,16 +94,11 @@ pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
     Ok(tally.failures.is_empty())
 }
 
-pub(crate) fn print_hashes(
-    seeds: &Range<u64>,
-    only: Option<Engine>,
-    generator: Generator,
-) -> CliResult {
+pub(crate) fn print_hashes(seeds: &Range<u64>, only: Option<Engine>) -> CliResult {
     let is_selected = |engine: &Engine| only.is_none_or(|only| only == *engine);
     for engine in Engine::ALL.into_iter().filter(is_selected) {
         check_build(engine, None)?;
-        let mut sweep = Sweep::new(seeds.clone(), engine);
-        sweep.generator = generator;
+        let sweep = Sweep::new(seeds.clone(), engine);
         let tally = sweep.run(|| {});
         say!("{engine} {}..{} {:016x}", seeds.start, seeds.end, tally.hash);
     }

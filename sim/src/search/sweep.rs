@@ -20,7 +20,7 @@ use crate::base::keyed_rng::mix;
 use crate::base::time::Micros;
 use crate::base::violation::Violation;
 use crate::base::watchdog;
-use crate::plan::generator::Generator;
+use crate::plan::generator::Generated;
 use crate::plan::{Ignored, Plan};
 use crate::run::world::Fields;
 use crate::run::{Engine, Outcome, simulate};
@@ -34,8 +34,6 @@ pub struct Sweep {
     pub engine: Engine,
     /// The planted bug to enable, if the build includes planted bugs.
     pub planted: Option<Bug>,
-    /// Generates the plan for each seed.
-    pub generator: Generator,
     /// The number of parallel runs.
     pub threads: usize,
     /// Stop after this many failures. The result includes the lowest failing seeds.
@@ -70,8 +68,6 @@ pub struct Failure {
     pub engine: Engine,
     /// The planted bug that it ran with.
     pub planted: Option<Bug>,
-    /// The generator of its plan.
-    pub generator: Generator,
     /// The invariant violation.
     pub violation: Violation,
     pub(crate) ignored: Ignored,
@@ -93,15 +89,15 @@ impl Failure {
     /// Regenerates the plan that failed.
     #[must_use]
     pub fn plan(&self) -> Plan {
-        let mut plan = self.generator.plan(self.seed, self.planted);
+        let mut plan = Generated::new(self.seed, self.planted).plan;
         plan.settings.ignore = self.ignored;
         plan
     }
 
-    /// Returns the seed and generator that identify the plan.
+    /// Returns the seed that identifies the plan.
     #[must_use]
     pub fn origin(&self) -> Origin {
-        Origin::Seed(self.seed, self.generator)
+        Origin::Seed(self.seed)
     }
 }
 
@@ -120,15 +116,7 @@ impl Sweep {
     #[must_use]
     pub fn new(seeds: Range<u64>, engine: Engine) -> Self {
         let threads = thread::available_parallelism().map_or(1, usize::from);
-        Self {
-            seeds,
-            engine,
-            planted: None,
-            generator: Generator::Current,
-            threads,
-            enough: usize::MAX,
-            ignored: Ignored::NONE,
-        }
+        Self { seeds, engine, planted: None, threads, enough: usize::MAX, ignored: Ignored::NONE }
     }
 
     /// Runs the seeds, calling `on_run` after every run.
@@ -136,7 +124,7 @@ impl Sweep {
         self.run_each(&|seed| {
             let sweep = self.clone();
             let guard = watchdog::watch(move |found| sweep.failure(seed, found).with_replay());
-            let mut plan = self.generator.plan(seed, self.planted);
+            let mut plan = Generated::new(seed, self.planted).plan;
             plan.settings.ignore = self.ignored;
             let outcome = simulate(plan, self.engine, self.planted, None);
             drop(guard);
@@ -191,8 +179,8 @@ impl Sweep {
     }
 
     fn failure(&self, seed: u64, violation: Violation) -> Failure {
-        let Self { engine, planted, generator, ignored, .. } = *self;
-        Failure { seed, engine, planted, generator, violation, ignored }
+        let Self { engine, planted, ignored, .. } = *self;
+        Failure { seed, engine, planted, violation, ignored }
     }
 
     fn tally(&self, seed: u64, outcome: Outcome) -> Tally {

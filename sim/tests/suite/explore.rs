@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate_core::random::Random;
 use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::Plan;
-use quorate_sim::plan::generator::Generator;
 use quorate_sim::run::{Engine, Outcome, simulate};
 use quorate_sim::search::explore::choice::Choice;
 use quorate_sim::search::explore::{Search, vary};
@@ -31,7 +30,7 @@ fn next_plans(search: &mut Search) -> Vec<Plan> {
 fn search_is_deterministic_and_mutates_plans_once_coverage_stalls() {
     let is_varied = |plan: &Plan| *plan != Plan::busy(plan.settings.seed);
     let next = |seed, threads| {
-        let mut search = Search::new(seed, None, Generator::Current);
+        let mut search = Search::new(seed, None);
         assert!(adds_coverage(&mut search, 8, threads));
         assert!(!next_plans(&mut search).iter().any(is_varied));
         while adds_coverage(&mut search, 1, threads) {}
@@ -40,10 +39,7 @@ fn search_is_deterministic_and_mutates_plans_once_coverage_stalls() {
         (search.corpus().reached(), plans)
     };
     assert_eq!(next(1, 1), next(1, 3));
-    assert_ne!(
-        Search::new(1, None, Generator::Current).next_plan(),
-        Search::new(2, None, Generator::Current).next_plan()
-    );
+    assert_ne!(Search::new(1, None).next_plan(), Search::new(2, None).next_plan());
 }
 
 #[test]
@@ -52,7 +48,7 @@ fn mutated_plans_round_trip_through_text() {
     let mut plan = Plan::draw(1);
     for seed in 1000..1500 {
         let old = if seed % 10 == 0 { Plan::busy(seed - 1000) } else { plan };
-        plan = vary::vary(old.clone(), Generator::Current, seed, &mut random);
+        plan = vary::vary(old.clone(), seed, &mut random);
         assert!(plan != old && plan.to_string().parse() == Ok(plan.clone()), "seed {seed}:\n{old}");
     }
 }
@@ -112,8 +108,6 @@ fn a_planted_bug_is_found() {
     use quorate_sim::base::bug::Bug;
 
     let bug: Bug = "members-are-nobody".parse().unwrap();
-    let found = Search::new(1, Some(bug), Generator::Current)
-        .run(budget(200), 2, &|| {})
-        .expect("a finding");
+    let found = Search::new(1, Some(bug)).run(budget(200), 2, &|| {}).expect("a finding");
     assert!(bug.may_break(found.violation.invariant), "{}", found.violation);
 }

@@ -38,7 +38,6 @@ mod experiments;
 mod explore;
 mod failover;
 mod fuzz;
-mod generators;
 mod guard;
 mod ignored;
 mod layers;
@@ -56,6 +55,7 @@ mod shrinking;
 mod slow_links;
 mod startup;
 mod summaries;
+mod windows;
 
 /// Tracks per-thread memory usage for the fuzz targets.
 #[global_allocator]

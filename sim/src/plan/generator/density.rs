@@ -13,7 +13,7 @@
 //! interleaving of normal work. So the guided search uses busy plans. They last twice as long, have
 //! more requests of more kinds, and focus more often on leases and snapshots.
 
-use crate::base::keyed_rng::KeyedRng;
+use crate::base::keyed_rng::{ALWAYS, KeyedRng};
 
 /// One in this many seeds generates a dense plan.
 const DENSE_ONE_IN: u64 = 8;
@@ -39,28 +39,39 @@ impl Density {
         }
     }
 
-    /// Scales a feature's share of usual plans, in parts per million, to this density.
-    pub(crate) fn scale(self, share: u32) -> u32 {
-        match self {
-            Self::Usual => share,
-            Self::Dense => raised(share, 6, 500_000),
-            Self::Busy => raised(share, 3, 350_000),
-        }
-    }
-
-    /// Scales the share of a feature that interrupts the cluster briefly at most.
-    pub(crate) fn scale_harmless(self, share: u32) -> u32 {
-        match self {
-            Self::Usual | Self::Dense => self.scale(share),
-            Self::Busy => raised(share, 8, 700_000),
-        }
-    }
-
     /// One value for busy plans, and another for the rest.
     pub(crate) fn if_busy<T>(self, busy: T, otherwise: T) -> T {
         match self {
             Self::Usual | Self::Dense => otherwise,
             Self::Busy => busy,
+        }
+    }
+}
+
+/// How many of a million usual plans have a scenario, among those to which it applies.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Share {
+    /// The same at every density.
+    Fixed(u32),
+    /// For a scenario that can keep the cluster from working.
+    Disruptive(u32),
+    /// For one that interrupts the cluster briefly at most.
+    Harmless(u32),
+}
+
+impl Share {
+    pub(super) const ALL: Self = Self::Fixed(ALWAYS);
+
+    /// Returns the share of plans at this density, per million.
+    pub(super) fn at(self, density: Density) -> u32 {
+        match (self, density) {
+            (Self::Fixed(share), _)
+            | (Self::Disruptive(share) | Self::Harmless(share), Density::Usual) => share,
+            (Self::Disruptive(share) | Self::Harmless(share), Density::Dense) => {
+                raised(share, 6, 500_000)
+            }
+            (Self::Disruptive(share), Density::Busy) => raised(share, 3, 350_000),
+            (Self::Harmless(share), Density::Busy) => raised(share, 8, 700_000),
         }
     }
 }

@@ -14,7 +14,6 @@ use quorate_core::random::Random;
 use super::{SEED_LIMIT, Search};
 use crate::base::bug::Bug;
 use crate::base::cpu_time::cpu_time;
-use crate::plan::generator::Generator;
 use crate::run::Engine;
 use crate::search::bugs::median;
 use crate::search::shrink::Budget;
@@ -85,7 +84,7 @@ impl Comparison {
     }
 
     fn search(&self, bug: Bug, start: u64, each: &(impl Fn() + Sync)) -> u64 {
-        let mut search = Search::new(start, Some(bug), Generator::Current);
+        let mut search = Search::new(start, Some(bug));
         let budget = Budget { runs: self.most, time: Duration::MAX };
         let _ = search.run(budget, self.threads, each);
         search.runs()

@@ -30,7 +30,7 @@ use crate::base::bug::{Bug, bug_variable};
 use crate::base::keyed_rng::fold;
 use crate::base::violation::Violation;
 use crate::plan::Plan;
-use crate::plan::generator::{Density, Generator};
+use crate::plan::generator::{Density, Generated};
 use crate::search::origin::Origin;
 use crate::search::parallel::in_order;
 use crate::search::shrink::Budget;
@@ -50,7 +50,6 @@ const SEED_LIMIT: u64 = 1 << 32;
 
 /// A guided search.
 pub struct Search {
-    generator: Generator,
     random: Random,
     planted: Option<Bug>,
     choice: Choice,
@@ -101,12 +100,12 @@ impl Finding {
 }
 
 impl Search {
-    /// Creates a search over the plans of a generator, optionally with a planted bug.
+    /// Creates a search, optionally with a planted bug.
     #[must_use]
-    pub fn new(seed: u64, planted: Option<Bug>, generator: Generator) -> Self {
+    pub fn new(seed: u64, planted: Option<Bug>) -> Self {
         let random = Random::new(seed);
         let (choice, corpus) = (Choice::default(), Corpus::default());
-        Self { generator, random, planted, choice, corpus, runs: 0, is_stuck: false }
+        Self { random, planted, choice, corpus, runs: 0, is_stuck: false }
     }
 
     /// Runs plans until one fails, or the budget is spent. `each` is called after every run.
@@ -142,16 +141,16 @@ impl Search {
 
     /// Chooses the next plan to run.
     pub fn next_plan(&mut self) -> Plan {
-        let Self { generator, random, planted, choice, corpus, is_stuck, .. } = self;
+        let Self { random, planted, choice, corpus, is_stuck, .. } = self;
         if *is_stuck
             && random.below(MUTATE_ONE_IN) == 0
             && let Some(plan) = corpus.pick(random)
         {
-            return vary::vary(plan.clone(), *generator, random.below(SEED_LIMIT), random);
+            return vary::vary(plan.clone(), random.below(SEED_LIMIT), random);
         }
         let seeds = (0..CANDIDATES).map(|_| random.below(SEED_LIMIT));
-        let chosen =
-            choice.pick(seeds.map(|seed| generator.with_density(seed, Density::Busy, *planted)));
+        let chosen = choice
+            .pick(seeds.map(|seed| Generated::with_density(seed, Density::Busy, *planted).plan));
         chosen.expect("there are seeds to choose from")
     }
 

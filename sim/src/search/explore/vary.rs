@@ -12,7 +12,6 @@
 use quorate_core::random::Random;
 
 use crate::base::time::{MILLI, Micros};
-use crate::plan::generator::Generator;
 use crate::plan::{Fault, Moment, Plan, Request, Trigger, Who};
 
 /// The maximum number of changes in one mutation.
@@ -22,7 +21,7 @@ const NEAR: Micros = 20 * MILLI;
 
 /// Mutates a plan, and gives it this seed.
 #[must_use]
-pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random) -> Plan {
+pub fn vary(mut plan: Plan, seed: u64, random: &mut Random) -> Plan {
     plan.settings.seed = seed;
     // These hold only for a single fault.
     plan.settings.isolation_check = false;
@@ -30,14 +29,14 @@ pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random
     for _ in 0..random.below(MAX_CHANGES + 1) {
         match random.below(4) {
             0 => change_request(&mut plan, random),
-            _ => change_fault(&mut plan, generator, random),
+            _ => change_fault(&mut plan, random),
         }
     }
     plan.prune();
     plan
 }
 
-fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
+fn change_fault(plan: &mut Plan, random: &mut Random) {
     let Some(index) = random_index(plan.faults.len(), random) else { return };
     let near =
         random_index(plan.faults.len(), random).map_or(0, |other| begin(&plan.faults[other]));
@@ -50,7 +49,7 @@ fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
         0 => drop(plan.faults.remove(index)),
         1 => fault.lasts = random.below(2 * fault.lasts / MILLI + 2) * MILLI,
         2 => *begin_mut(&mut fault.when) = time,
-        3 => fault.when = moment(begin(fault), generator, random),
+        3 => fault.when = moment(begin(fault), random),
         _ => {
             let Fault { mut when, lasts, what, .. } = fault.clone();
             *begin_mut(&mut when) = time;
@@ -60,13 +59,9 @@ fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
 }
 
 /// Returns a trigger for an early occurrence of a random moment after this time.
-fn moment(after: Micros, generator: Generator, random: &mut Random) -> Trigger {
+fn moment(after: Micros, random: &mut Random) -> Trigger {
     let who = if random.below(2) == 0 { Who::Anyone } else { Who::Leader };
-    let moments = match generator {
-        Generator::Current | Generator::V0_5 | Generator::V0_4 => Moment::ALL.len(),
-        Generator::Format2 => Moment::ReceivesLastChunk as usize + 1,
-    };
-    let moment = Moment::ALL[random.below(moments as u64) as usize];
+    let moment = Moment::ALL[random.below(Moment::ALL.len() as u64) as usize];
     let max_nth = 1 << random.below(4);
     Trigger::Nth { who, moment, nth: 1 + random.below(max_nth) as u32, after }
 }
