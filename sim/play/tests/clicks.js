@@ -44,6 +44,11 @@ async function follow(clicks) {
   }
 }
 
+function setLanguage(code) {
+  language = code;
+  speak();
+}
+
 const isDone = () => document.querySelector("#task .done") !== null;
 const canFix = () => document.querySelector('[data-key="fix"]') !== null;
 const end = async () => { if (!clock.over) await press("end"); await goTo(clock.now + 90e6); };
@@ -73,13 +78,14 @@ async function doLesson(name, pause) {
   if (plan.flawed) {
     await waitFor(canFix);
     if (name === "figure-8") expect("the lost put has succeeded", lastOp.get(story.members).result, "ok");
-    if (name === "fencing") expect("lock clients", $("clients").textContent.includes("lock client 1"), true);
+    if (name === "fencing") expect("lock clients", $("clients").textContent.includes(`${say("lock client")} 1`), true);
     expect(`${name} is done with its flaw`, isDone(), false);
     await press("fix");
   }
   await waitFor(isDone);
-  if (name === "watches") expect("watcher", /c2 → n1 watches → put k1=\d+ r2/.test($("clients").textContent), true);
-  expect("explanation", $("task").textContent.includes(`You were right.Why: ${LESSON_WORDS.en[name].why}`), true);
+  if (name === "watches") expect("watcher", new RegExp(`c2 → n1 ${say("watches")} → put k1=\\d+ r2`).test($("clients").textContent), true);
+  const explanation = `${say("You were right.")}${say("Why")}: ${LESSON_WORDS[language][name].why}`;
+  expect("explanation", $("task").textContent.includes(explanation), true);
   await end();
   return { verdict: $("verdict").textContent, hash: told.end?.hash, plan: story.saved };
 }
@@ -87,8 +93,10 @@ async function doLesson(name, pause) {
 async function tryAll() {
   const results = { sources: await checkFigure2(), lessons: {} };
   for (const { name } of about.lessons) {
+    setLanguage("zh");
     // A lease of 3 s does not wait for a slow user.
     await doLesson(name, name === "leases" ? 2 : 6);
+    setLanguage("en");
     results.lessons[name] = await doLesson(name, 1);
   }
 
@@ -144,8 +152,7 @@ async function tryAll() {
 (async () => {
   while (!document.body.dataset.ready) await new Promise(done => setTimeout(done, 20));
   run(false);
-  language = "en";
-  speak();
+  setLanguage("en");
   const results = await tryAll().catch(error => ({ error: `${error.stack}` }));
   await fetch("/results", { method: "POST", body: JSON.stringify(results) });
 })();

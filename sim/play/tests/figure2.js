@@ -116,6 +116,13 @@ async function checkLinks() {
   expect("later visit", await visit(""), "figure-8");
   const text = planText();
   expect("shared link", [await visit(new URL(await linkOf(text)).hash), plan.base], ["", text]);
+
+  const saved = "quorate plan 3\nvalue-cache off\n";
+  expect("link in format 3", [await visit(new URL(await linkOf(saved)).hash), plan.base], ["", saved]);
+  const { textContent, offsetHeight } = $("warnings");
+  expect("visible warning", textContent.includes("value-cache no longer exists") && offsetHeight > 0, true);
+  await visit("#lesson=elections");
+  expect("warnings of a lesson", $("warnings").offsetHeight, 0);
 }
 
 /// Returns the location and text of the displayed source excerpts.
