@@ -14,7 +14,8 @@ use super::focused::{
 use super::mixed::{
     archive, checks, clients, connections, directories, disks, failover, figure_eight, learners,
     leases, limits, lost_backends, many_keys, many_watches, mechanisms, membership, operations,
-    overlaps, random_faults, removals, restarts, snapshots, stale_reads, users, wal_corruption,
+    overlaps, quota, random_faults, removals, restarts, snapshots, stale_reads, users,
+    wal_corruption,
 };
 use super::profile::Profile;
 use super::requests;
@@ -105,7 +106,9 @@ pub(super) const MIXED: &[Mixed] = &[
     feature("streams that require a leader", Fixed(250_000), clients::require_leader)
         .only_if(|it| !it.requests_must_succeed()),
     // The store.
-    feature("quota", Disruptive(80_000), operations::lower_quota).only_if(|it| !it.is_fault_free()),
+    feature("quota", Disruptive(80_000), quota::lower).only_if(|it| !it.is_fault_free()),
+    feature("reused quota", Fixed(500_000), quota::fill_and_free)
+        .only_if(|it| it.plan.settings.has_alarms() && it.takes_clients()),
     feature("tiny caches", Fixed(333_000), limits::use_tiny_caches),
     faults("overlaps", Fixed(450_000), overlaps::add).only_if(overlaps::is_suitable),
     // Faults.

@@ -62,6 +62,9 @@ fn any_machine(plan: &Plan, draws: &mut Draws) -> Target {
 /// Adds a learner, which is then promoted, or removed and added again.
 fn add_learner(plan: &mut Plan, draws: &mut Draws, at: Micros, target: Target) {
     change(plan, draws, at, target, MemberOp::AddLearner);
+    if draws.chance(30) {
+        plan.add_membership_change(at + draws.millis(50, 1000), target, MemberOp::Update);
+    }
     if draws.chance(40) {
         let removed = at + draws.millis(500, 3000);
         change(plan, draws, removed, target, MemberOp::Remove);

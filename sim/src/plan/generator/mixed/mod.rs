@@ -18,6 +18,7 @@ pub(super) mod mechanisms;
 pub(super) mod membership;
 pub(super) mod operations;
 pub(super) mod overlaps;
+pub(super) mod quota;
 pub(super) mod random_faults;
 pub(super) mod removals;
 pub(super) mod restarts;

@@ -1,4 +1,4 @@
-//! What operators configure and request: quotas, compaction, corruption checks and backups.
+//! What operators configure and request: compaction, corruption checks and backups.
 
 use crate::base::time::MILLI;
 use crate::plan::Settings;
@@ -9,11 +9,6 @@ use crate::plan::generator::draws::Draws;
 pub(crate) fn use_default_timing(draft: &mut Draft, _: &mut Draws) {
     draft.plan.settings.heartbeat_interval = Settings::DEFAULT.heartbeat_interval;
     draft.plan.settings.election_timeout = Settings::DEFAULT.election_timeout;
-}
-
-pub(crate) fn lower_quota(draft: &mut Draft, draws: &mut Draws) {
-    draft.plan.settings.quota_bytes = draws.between(1000, 11_000);
-    draft.plan.settings.manual_alarms = true;
 }
 
 pub(crate) fn compact_automatically(draft: &mut Draft, draws: &mut Draws) {
