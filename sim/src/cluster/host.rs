@@ -93,6 +93,8 @@ pub(crate) struct Host {
     pub retired: bool,
     /// Whether it is a spare machine, which starts only once it is added to the cluster.
     pub is_spare: bool,
+    /// When it starts after it was added to the cluster. It is zero for an initial member.
+    pub added_at: Micros,
     /// Whether an operator has requested its removal.
     pub removal_requested: bool,
     /// Whether its process has exited because its member was removed.

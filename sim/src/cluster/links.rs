@@ -13,6 +13,7 @@ use quorate_core::types::Ticks;
 use super::checker::LinkEvent;
 use super::event::Event;
 use super::hooks::Hooks;
+use super::host::Host;
 use super::symptoms::Symptom;
 use super::{Cluster, Name, feature_levels, passwords, streams};
 use crate::base::counters::Counter;
@@ -254,7 +255,19 @@ pub(crate) fn reject(cluster: &mut Cluster, fault: u32, links: &[(usize, usize)]
 
 /// Whether every member in service is connected to every peer that it can dial.
 pub(crate) fn are_connected(cluster: &Cluster) -> bool {
-    let in_service = |member: &usize| !cluster.hosts[*member].retired;
+    are_connected_among(cluster, |host| !host.retired)
+}
+
+/// Whether members have missed the deadline for connecting. For a machine that was added after the
+/// faults, it counts from the machine's start.
+pub(crate) fn is_connection_overdue(cluster: &Cluster) -> bool {
+    let has_had_time =
+        |host: &Host| !host.retired && cluster.now > host.added_at + reconnect_timeout(cluster);
+    must_be_connected(cluster) && !are_connected_among(cluster, has_had_time)
+}
+
+fn are_connected_among(cluster: &Cluster, is_included: impl Fn(&Host) -> bool) -> bool {
+    let included = || (0..cluster.hosts.len()).filter(|it| is_included(&cluster.hosts[*it]));
     let dialled = |member: usize, peer: usize| {
         !cluster.network.connections.can_be_dialled(peer)
             || cluster.hosts[member]
@@ -262,11 +275,7 @@ pub(crate) fn are_connected(cluster: &Cluster) -> bool {
                 .is_some_and(|peer_links| peer_links[&peer].link.is_reached())
     };
     !cluster.plan.settings.has_peer_connections()
-        || (0..cluster.hosts.len()).filter(in_service).all(|member| {
-            (0..cluster.hosts.len())
-                .filter(in_service)
-                .all(|peer| member == peer || dialled(member, peer))
-        })
+        || included().all(|member| included().all(|peer| member == peer || dialled(member, peer)))
 }
 
 /// Whether messages from or to a member are routed over a connection that has died undetected.

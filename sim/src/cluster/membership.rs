@@ -33,6 +33,7 @@ pub(crate) fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: 
             cluster.hosts[added].retired = false;
             cluster.out.count(Counter::MembersAdded);
             let after = cluster.keyed_rng("added").of(added as u64).below(MAX_START_DELAY);
+            cluster.hosts[added].added_at = cluster.now + after;
             cluster.schedule_after(after, Event::Start { host: added });
         }
     }

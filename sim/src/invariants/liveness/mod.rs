@@ -76,9 +76,8 @@ impl Liveness {
             }
             self.enter_next_phase(cluster, workloads);
         }
-        let late =
-            matches!(cluster.timeline.phase, Phase::Leader(_)) && links::must_be_connected(cluster);
-        if late && !links::are_connected(cluster) {
+        let is_connecting = matches!(cluster.timeline.phase, Phase::Leader(_));
+        if is_connecting && links::is_connection_overdue(cluster) {
             let what = format!("members are not connected in time: {}", describe_members(cluster,));
             return Violation::of(Invariant::Liveness, what);
         }
