@@ -23,7 +23,7 @@ use crate::{CliError, CliResult, check_build, file_error};
 /// The default of `--runs` with `--compare`.
 const DEFAULT_MAX_RUNS: u64 = 1000;
 /// The header of the comparison table.
-const TABLE_HEADER: &str = "bug                             random     time guided     time";
+const TABLE_HEADER: &str = "bug                                   random     time guided     time";
 
 #[derive(Args)]
 pub(crate) struct ExploreArgs {
@@ -112,12 +112,12 @@ fn compare(args: &ExploreArgs, count: usize, seed: u64, threads: usize) -> CliRe
     for bug in slowest {
         let costs =
             [Way::Random, Way::Guided].map(|strategy| comparison.hunt(bug, strategy, &on_run));
-        bar.suspend(|| say!("{:<32}{}{}", bug.name(), costs[0], costs[1]));
+        bar.suspend(|| say!("{:<38}{}{}", bug.name(), costs[0], costs[1]));
         random.push(costs[0]);
         guided.push(costs[1]);
     }
     bar.finish_and_clear();
-    say!("{:<32}{}{}", "median", Cost::median(&random), Cost::median(&guided));
+    say!("{:<38}{}{}", "median", Cost::median(&random), Cost::median(&guided));
     say!(
         "seed {seed}; searches per strategy: {}, each with at most {} runs",
         args.times,

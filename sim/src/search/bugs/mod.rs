@@ -1,7 +1,7 @@
 //! Enables planted bugs one at a time, and counts the seeds needed to find each.
 //!
 //! A simulator that finds no bugs proves nothing. So each planted bug must be found within a number
-//! of seeds, by an invariant that it is expected to violate, and the same seeds must pass without
+//! of seeds, by an invariant that it is expected to violate, and the same plan must pass without
 //! it. The failing plan is then shrunk, to measure how much a person would have to read.
 //!
 //! A search that starts from a recorded seed shows that the bug is found, but not how quickly.
@@ -12,6 +12,7 @@ use std::fmt;
 use std::ops::Range;
 
 use crate::base::bug::Bug;
+use crate::run::simulate_cluster;
 use crate::search::shrink::{self, Budget, Shrunk, Size};
 use crate::search::sweep::{Failure, Sweep};
 
@@ -36,6 +37,8 @@ pub struct Hunt {
     pub recorded: Option<u64>,
     /// The first run that found it.
     pub caught: Option<Failure>,
+    /// Whether the plan of that run also fails without the bug, and so shows nothing about it.
+    pub fails_without_bug: bool,
     /// How many seeds it took, or how many were run without finding it.
     pub seeds: u64,
     /// The shrunk plan of that run.
@@ -45,7 +48,7 @@ pub struct Hunt {
 /// The header of the results table. In the seeds column, `#7` is not a count, but a recorded seed
 /// that still finds the bug.
 pub const TABLE_HEADER: &str =
-    "bug                                      seeds faults    ops seconds  invariant";
+    "bug                                            seeds faults    ops seconds  invariant";
 
 /// Searches for one bug: first with its recorded seed, if any, and then with all seeds of the
 /// sweep. `on_run` is called after every run.
@@ -60,7 +63,10 @@ pub fn hunt(bug: Bug, recorded: Option<u64>, sweep: &Sweep, on_run: &(impl Fn() 
         let tally = until_failure.run(on_run);
         let caught = tally.failures.into_iter().next();
         let seeds = caught.as_ref().map_or(tally.runs, |failure| failure.seed - first + 1);
-        Hunt { bug, recorded, caught, seeds, shrunk: None }
+        let fails_without_bug = caught.as_ref().is_some_and(|failure| {
+            simulate_cluster(failure.plan(), sweep.engine, None, None).verdict.is_err()
+        });
+        Hunt { bug, recorded, caught, fails_without_bug, seeds, shrunk: None }
     };
     if let Some(again) =
         recorded.map(|seed| search(seed..seed + 1)).filter(Hunt::found_by_expected_invariant)
@@ -68,8 +74,10 @@ pub fn hunt(bug: Bug, recorded: Option<u64>, sweep: &Sweep, on_run: &(impl Fn() 
         return again;
     }
     let mut hunt = search(sweep.seeds.clone());
-    while let Some(unexpected) =
-        hunt.caught.as_ref().filter(|_| !hunt.found_by_expected_invariant())
+    while let Some(unexpected) = hunt
+        .caught
+        .as_ref()
+        .filter(|_| !hunt.found_by_expected_invariant() && !hunt.fails_without_bug)
     {
         let next = search(unexpected.seed + 1..sweep.seeds.end);
         if next.caught.is_none() {
@@ -85,7 +93,7 @@ impl Hunt {
     #[must_use]
     pub fn found_by_expected_invariant(&self) -> bool {
         let is_expected = |failure: &Failure| self.bug.may_break(failure.violation.invariant);
-        self.caught.as_ref().is_some_and(is_expected)
+        self.caught.as_ref().is_some_and(is_expected) && !self.fails_without_bug
     }
 
     /// Whether the recorded seed was enough.
@@ -123,6 +131,7 @@ impl fmt::Display for Hunt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = match &self.caught {
             None => "MISSED",
+            Some(_) if self.fails_without_bug => "FAILS",
             Some(_) if self.found_by_expected_invariant() => "caught",
             // Found, but only by an unexpected invariant.
             Some(_) => "ASTRAY",
@@ -131,7 +140,7 @@ impl fmt::Display for Hunt {
             Some(seed) => format!("#{seed}"),
             None => self.seeds.to_string(),
         };
-        write!(f, "{:<32}{word:<8}{seeds:>7} ", self.bug.name())?;
+        write!(f, "{:<38}{word:<8}{seeds:>7} ", self.bug.name())?;
         match &self.shrunk {
             None => write!(f, "{:>6} {:>6} {:>7}", "-", "-", "-")?,
             Some(Shrunk { plan, took, .. }) => {
