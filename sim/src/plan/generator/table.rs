@@ -9,7 +9,7 @@ use super::draft::Draft;
 use super::draws::Draws;
 use super::focused::{
     bad_disk, busy_links, diagnosis, interrupted_install, long_links, slow_leaders, slow_links,
-    stalled_clients, thin_links,
+    slow_recovery, stalled_clients, thin_links,
 };
 use super::mixed::{
     archive, checks, clients, connections, directories, disks, failover, figure_eight, learners,
@@ -37,10 +37,11 @@ pub(super) const FOCUSED: &[Focused] = &[
     Focused { name: "slow links", share: 12_000, draw: slow_links::draw },
     Focused { name: "long links", share: 6_000, draw: long_links::draw },
     Focused { name: "diagnosis", share: 50_000, draw: diagnosis::draw },
-    Focused { name: "slow leaders", share: 45_000, draw: slow_leaders::draw },
-    Focused { name: "one bad disk", share: 20_000, draw: bad_disk::draw },
+    Focused { name: "slow leaders", share: 35_000, draw: slow_leaders::draw },
+    Focused { name: "one bad disk", share: 30_000, draw: bad_disk::draw },
     Focused { name: "stalled clients", share: 45_000, draw: stalled_clients::draw },
-    Focused { name: "interrupted install", share: 8_000, draw: interrupted_install::draw },
+    Focused { name: "interrupted install", share: 20_000, draw: interrupted_install::draw },
+    Focused { name: "slow recovery", share: 5_000, draw: slow_recovery::draw },
 ];
 
 /// A scenario that combines with others.
@@ -92,7 +93,7 @@ pub(super) const MIXED: &[Mixed] = &[
     // Further clients.
     faults("late compaction", Disruptive(30_000), clients::compact_before_a_watch)
         .only_if(Draft::takes_clients),
-    faults("grant at an expiry", Harmless(30_000), leases::grant_again_at_an_expiry)
+    faults("grant at an expiry", Harmless(50_000), leases::grant_again_at_an_expiry)
         .only_if(Draft::takes_clients),
     faults("grant at a checkpoint", Harmless(20_000), leases::grant_again_at_a_checkpoint)
         .only_if(Draft::takes_clients),
@@ -126,8 +127,6 @@ pub(super) const MIXED: &[Mixed] = &[
         .only_if(|it| it.members() > 1),
     faults("lost directories", Disruptive(60_000), directories::add).only_if(|it| it.members() > 1),
     faults("lost backends", Disruptive(50_000), lost_backends::lose_some)
-        .only_if(|it| it.members() > 1),
-    faults("slow recovery", Disruptive(12_000), lost_backends::recover_slowly)
         .only_if(|it| it.members() > 1),
     faults("all backends lost", Fixed(40_000), lost_backends::lose_all)
         .only_if(|it| !it.changes_membership()),

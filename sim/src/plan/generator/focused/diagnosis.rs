@@ -41,14 +41,15 @@ pub(crate) fn draw(draws: &mut Draws) -> Plan {
         FaultKind::Cut(vec![(member, peer)], InFlight::Drops),
         FaultKind::Cut(vec![(member, peer), (peer, member)], InFlight::Drops),
     ];
-    // The last two choices are a slow link and a healthy cluster.
-    let choice = draws.below(faults.len() as u64 + 2) as usize;
+    // One further choice is a healthy cluster, and three are a slow link, which matters only if it
+    // is the leader's.
+    let choice = draws.below(faults.len() as u64 + 4) as usize;
     if let Some(fault) = faults.get(choice) {
         if matches!(fault, FaultKind::Stall(_, Actor::Wal | Actor::Applier)) {
             plan.settings.duration += 10 * SECOND;
         }
         plan.add_fault_at(start, plan.settings.duration - start, fault.clone());
-    } else if choice == faults.len() {
+    } else if choice > faults.len() {
         let latency = election * draws.pick(&[13, 20]) / 100;
         plan.latencies.push(LinkLatency { latency, links: vec![(member, peer), (peer, member)] });
     }

@@ -24,7 +24,7 @@ pub(crate) fn draw(draws: &mut Draws) -> Plan {
         plan.add_op(0, 400 * MILLI, Request::Put(put(1, 0)));
     }
     let when = |moment, nth| Trigger::Nth { who: Who::Member(3), moment, nth, after: SECOND };
-    let step = draws.pick(&[4, 5]);
+    let step = draws.pick(&[4, 5, 5, 5]);
     plan.add_fault_at(0, 2 * SECOND, FaultKind::Crash(Target::Member(3)));
     plan.add_fault(when(Moment::Replaces, step), 100 * MILLI, FaultKind::Crash(Target::It));
     plan.add_fault(when(Moment::Opens, 2), 100 * MILLI, FaultKind::PowerLoss(Target::It));

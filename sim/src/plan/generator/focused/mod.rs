@@ -9,5 +9,6 @@ mod load;
 pub(super) mod long_links;
 pub(super) mod slow_leaders;
 pub(super) mod slow_links;
+pub(super) mod slow_recovery;
 pub(super) mod stalled_clients;
 pub(super) mod thin_links;

@@ -9,24 +9,26 @@
 //! needs a snapshot.
 
 use super::load::add_puts;
-use crate::base::time::SECOND;
+use crate::base::time::{MILLI, SECOND};
 use crate::plan::generator::draws::Draws;
 use crate::plan::generator::profile::Profile;
 use crate::plan::{FaultKind, NetworkModel, Plan, Settings, Target};
 
 /// The size of each value, which makes heartbeats negligible in comparison.
-const SIZE: u32 = 20_000;
-const PUTS: u8 = 6;
+const SIZE: u32 = 8000;
+const PUTS: u8 = 8;
 
 pub(crate) fn draw(draws: &mut Draws) -> Plan {
     let drawn = Profile::Swarm.settings(draws);
-    let election = drawn.election_timeout;
+    let election = draws.pick(&[500, 1000]) * MILLI;
     let transfer_time = election * draws.between(55, 79) / 100;
     let is_fault_free = draws.chance(50);
     let log_length = if is_fault_free { 1000 } else { 1 };
     let mut plan = Plan::with_settings(Settings {
         members: 3,
-        duration: 6 * u64::from(PUTS) * election,
+        duration: 30 * election,
+        heartbeat_interval: election / 10,
+        election_timeout: election,
         network: NetworkModel::Connections,
         bandwidth: u64::from(SIZE) * SECOND / transfer_time,
         require_success: is_fault_free,
@@ -44,6 +46,6 @@ pub(crate) fn draw(draws: &mut Draws) -> Plan {
         let lasts = plan.settings.duration - 4 * election;
         plan.add_fault_at(3 * election, lasts, FaultKind::Crash(Target::Member(draws.member(3))));
     }
-    add_puts(&mut plan, PUTS, SIZE, 2 * election);
+    add_puts(&mut plan, PUTS, SIZE, election);
     plan
 }

@@ -1,7 +1,6 @@
 //! Members that lose their backend, but not their WAL.
 
-use crate::base::keyed_rng::ALWAYS;
-use crate::base::time::{MILLI, Micros, SECOND};
+use crate::base::time::{Micros, SECOND};
 use crate::plan::generator::draft::Draft;
 use crate::plan::generator::draws::Draws;
 use crate::plan::{FaultKind, Moment, Settings, Target, Trigger, Who};
@@ -34,19 +33,6 @@ fn crash_during_fetch(draft: &mut Draft, draws: &mut Draws, after: Micros) {
     let when = Trigger::Nth { who: Who::Anyone, moment: Moment::StoresChunk, nth, after };
     let target = Target::Member(draws.member(draft.members()));
     draft.plan.add_fault(when, draws.millis(10, 510), FaultKind::Crash(target));
-}
-
-/// Restarts a member without its backend after the leader has truncated its log, over links so slow
-/// that a snapshot takes many election timeouts.
-pub(crate) fn recover_slowly(draft: &mut Draft, draws: &mut Draws) {
-    draft.shorten_log(2, 0);
-    draft.shrink_chunks_to(1);
-    let Settings { members, duration, election_timeout, .. } = draft.plan.settings;
-    let target = Target::Member(draws.member(members));
-    let at = duration / 4 / MILLI * MILLI;
-    draft.plan.add_fault_at(at, SECOND, FaultKind::LoseBackend(target));
-    let delay = FaultKind::Delay(target, ALWAYS, election_timeout / 3 / MILLI * MILLI);
-    draft.plan.add_fault_at(at, duration - at, delay);
 }
 
 /// Deletes the backend of a single member, or those of a quorum at once.
