@@ -4,7 +4,7 @@ use crate::base::time::MILLI;
 use crate::plan::generator::draft::Draft;
 use crate::plan::generator::draws::Draws;
 use crate::plan::generator::parts::{put, watch};
-use crate::plan::{Actor, FaultKind, Keys, Request, RevisionRef, Settings, Target};
+use crate::plan::{Actor, FaultKind, Keys, Request, RevisionRef, Settings, Target, Watch};
 
 /// Transfers leadership often. On an unordered network, many messages are also duplicated.
 ///
@@ -46,6 +46,12 @@ pub(crate) fn compact_before_a_watch(draft: &mut Draft, draws: &mut Draws) {
         write(),
     ] {
         plan.add_op(client, MILLI, request);
+    }
+    // The member must not assign the ID of a watcher that it has canceled as compacted.
+    let compacted = watch(Keys::From(0), Some(RevisionRef::Back(3)));
+    plan.add_op(client, 10 * MILLI, Request::Watch(Watch { id: Some(2), ..compacted }));
+    for think in [600 * MILLI, MILLI] {
+        plan.add_op(client, think, Request::Watch(watch(Keys::One(1), None)));
     }
 }
 
