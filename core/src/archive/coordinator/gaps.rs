@@ -57,9 +57,8 @@ impl Gaps {
         }
         // A later process will continue such a generation, so a gap before it must be found now.
         for (id, base) in core::mem::take(&mut cx.archiver.retention.found) {
-            let earlier = cx.archiver.record.generations().iter().take_while(|it| it.id != id);
             let is_usable = |id| cx.archiver.record.usable().any(|(usable, _)| usable == id);
-            let previous = earlier.filter(|it| it.completed.is_some()).last().map(|it| it.id);
+            let previous = last_complete_before(id, cx);
             let is_known = cx.state.joints.iter().any(|joint| joint.generation == id.0);
             if !is_known && previous.is_some_and(|it| is_usable(it) && !cx.is_writing(it)) {
                 add_joint(id, base, previous, cx);
@@ -104,12 +103,18 @@ impl Gaps {
     }
 
     fn judge(&mut self, joint: Joint, end: Option<Mark>, cx: &mut Context, now: Now) {
+        // Retention may have replaced the previous one with a generation whose base arrived after a
+        // crash. The next search inspects that one.
+        let replacement = last_complete_before(GenerationId(joint.generation), cx)
+            .filter(|id| end.is_none() && joint.previous.is_some_and(|it| it != id.0));
         let skipped =
             end.map_or(0, |end| skipped_revisions(end, joint.base_index, joint.base_revision));
         self.skipped += skipped;
-        if let Some(stored) =
-            cx.state.joints.iter_mut().find(|it| it.generation == joint.generation)
-        {
+        let stored = cx.state.joints.iter_mut().find(|it| it.generation == joint.generation);
+        let Some(stored) = stored else { return };
+        if let Some(id) = replacement {
+            stored.previous = Some(id.0);
+        } else {
             (stored.skipped, stored.judged_ms) = (Some(skipped), now.unix_ms);
             stored.previous.take_if(|_| end.is_none());
         }
@@ -132,6 +137,13 @@ impl Search {
             to_inspect.clear();
         }
     }
+}
+
+/// Returns the member's last complete generation before a recorded one.
+fn last_complete_before(id: GenerationId, cx: &Context) -> Option<GenerationId> {
+    let recorded = cx.archiver.record.generations();
+    let earlier = &recorded[..recorded.iter().position(|it| it.id == id)?];
+    earlier.iter().rfind(|it| it.completed.is_some()).map(|it| it.id)
 }
 
 fn add_joint(
