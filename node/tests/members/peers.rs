@@ -169,9 +169,12 @@ async fn an_old_release_that_dials_gets_the_remedy_which_is_logged_once() {
         let (mut stream, head) =
             Handshake { versions, ..handshake.clone() }.send(&members[0].peer_url);
         assert!(head.starts_with("HTTP/1.1 412 "), "{head}");
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
-        let mut body = vec![0; length.parse().unwrap()];
-        stream.read_exact(&mut body).unwrap();
+        let mut body = Vec::new();
+        while !body.ends_with(b"\r\n0\r\n\r\n") {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).unwrap();
+            body.push(byte[0]);
+        }
         let text = String::from_utf8(body).unwrap();
         assert!(text.contains(UPGRADE), "{text}");
     }

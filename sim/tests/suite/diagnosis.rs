@@ -5,9 +5,6 @@ use quorate_sim::base::violation::Invariant;
 use quorate_sim::plan::{Actor, FaultKind, Plan};
 use quorate_sim::run::{Engine, simulate};
 
-/// A member receives nothing, but one peer still receives from it.
-const ONE_WAY: [u64; 2] = [32, 5579];
-
 fn plans() -> impl Iterator<Item = Plan> {
     (1001..).map(Plan::draw).filter(|plan| plan.settings.diagnosis_check)
 }
@@ -24,7 +21,9 @@ fn every_lasting_fault_is_named_and_every_hung_disk_releases_its_watchers_at_len
 }
 
 fn diagnose(count: usize) {
-    for plan in plans().take(count).chain(ONE_WAY.map(Plan::draw)) {
+    // A member receives nothing, but one peer still receives from it.
+    let one_way = plans().filter(|plan| plan.to_string().contains(" with 0 in drops")).take(4);
+    for plan in plans().take(count).chain(one_way) {
         let (seed, faults) = (plan.settings.seed, plan.faults.len());
         let is_hang =
             |it: &FaultKind| matches!(it, FaultKind::Stall(_, Actor::Wal | Actor::Applier));

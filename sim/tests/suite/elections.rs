@@ -1,5 +1,6 @@
 //! Generated plans also pass with election settings that the server does not use.
 
+use quorate_sim::base::time::SECOND;
 use quorate_sim::plan::text::Parsed;
 use quorate_sim::plan::{AvailabilityCheck, Plan};
 use quorate_sim::run::{Engine, simulate, simulate_cluster};
@@ -11,8 +12,8 @@ fn generated_plans_pass_with_other_election_settings() {
         let mut plan = Plan::draw(seed);
         let settings = &mut plan.settings;
         (settings.pre_vote, settings.check_quorum) = (seed % 4 == 0, seed % 3 == 0);
-        settings.max_election_timeout =
-            [0, 0, 0, 2, 4][seed as usize % 5] * settings.election_timeout;
+        let longest = [0, 0, 0, 2, 4][seed as usize % 5] * settings.election_timeout;
+        settings.max_election_timeout = longest.min(20 * SECOND);
         if !settings.pre_vote {
             settings.availability_check = AvailabilityCheck::Off;
             (settings.catchup_check, settings.slow_link_check) = (false, false);

@@ -212,3 +212,11 @@ fn the_binary_runs_the_example_of_the_guide() {
     }
     assert_eq!(read("leaderless-cdf.svg").matches("&lt;b&gt;").count(), 4);
 }
+
+#[test]
+fn the_lines_of_experiment_format_1_are_in_plan_format_3() {
+    let lines = "vary snapshot-count 1 2\nvalue-cache off\nfault at 1s for 1s duplicate all 10%";
+    let old: Experiment = format!("quorate experiment 1\n{lines}").parse().unwrap();
+    assert_eq!(old.warnings().len(), 2, "{:?}", old.warnings());
+    assert!(format!("quorate experiment 2\n{lines}").parse::<Experiment>().is_err());
+}

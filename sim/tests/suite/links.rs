@@ -57,7 +57,8 @@ fn invalid_lines_name_their_cause() {
 #[test]
 fn roles_select_the_same_links_as_their_numbers() {
     // The fast clock makes member 2 the leader. Links differ in how many messages they carry.
-    let setup = "duration 4s\nclients 1\nworkload 40\nfault at 0s for 700ms drift 2 2000000";
+    let setup = "network connections\n\
+        duration 4s\nclients 1\nworkload 40\nfault at 0s for 700ms drift 2 2000000";
     let dropped = |when: &str, links: &str| {
         let plan = plan(&format!("{setup}\nfault {when} for 700ms cut drops {links}"));
         let outcome = simulate(plan, Engine::Raw, None, None);

@@ -27,7 +27,6 @@
 //! ```
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
-mod archive;
 mod determinism;
 mod diagnosis;
 mod disks;

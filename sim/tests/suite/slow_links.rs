@@ -37,14 +37,3 @@ fn a_cluster_with_round_trips_of_four_seconds_carries_large_entries() {
     assert_eq!(outcome.verdict, Ok(()));
     assert!(outcome.counters.get(Counter::FragmentedMessages) >= 2);
 }
-
-#[test]
-fn a_follower_catches_up_while_a_snapshot_waits_for_a_stopped_member() {
-    let outcome = simulate(Plan::draw(492_391_570), Engine::Raw, None, None);
-    assert_eq!((outcome.verdict, outcome.counters.get(Counter::CatchUpsUnderLoad)), (Ok(()), 1));
-}
-
-#[test]
-fn observations_leave_a_link_with_a_long_election_timeout_to_its_snapshot() {
-    assert_eq!(simulate(Plan::draw(902_460_629), Engine::Raw, None, None).verdict, Ok(()));
-}

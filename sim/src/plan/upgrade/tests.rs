@@ -1,6 +1,5 @@
 use crate::plan::Plan;
 use crate::plan::text::Parsed;
-use crate::search::experiment::Experiment;
 
 /// What every plan in format 2 has, unless it says otherwise.
 const FORMAT_2_DEFAULTS: &str = "seed 0; publish-attributes off; feature-levels off; \
@@ -161,12 +160,4 @@ fn format_4_rejects_an_old_keyword_and_names_the_new_one() {
         let error = Parsed::new(&text(4, line)).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
-}
-
-#[test]
-fn the_lines_of_experiment_format_1_are_in_plan_format_3() {
-    let lines = "vary snapshot-count 1 2\nvalue-cache off\nfault at 1s for 1s duplicate all 10%";
-    let old: Experiment = format!("quorate experiment 1\n{lines}").parse().unwrap();
-    assert_eq!(old.warnings().len(), 2, "{:?}", old.warnings());
-    assert!(format!("quorate experiment 2\n{lines}").parse::<Experiment>().is_err());
 }
