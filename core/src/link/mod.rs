@@ -196,11 +196,15 @@ impl Link {
 
     /// Handles [`Input::Failed`] for an attempt that failed with "connection refused".
     ///
-    /// Returns whether the peer appears to be down: no connection is open, and each of its addresses
-    /// has refused one since. Pass that to [`Member::report_down`](crate::member::Member::report_down).
+    /// Returns whether the peer appears to be down: every connection has closed or fallen silent,
+    /// and each of its addresses has refused one since. Pass that to
+    /// [`Member::report_down`](crate::member::Member::report_down).
     #[must_use]
     pub fn refused(&mut self, attempt: u64, reason: String, out: &mut Vec<Output>) -> bool {
-        let is_evidence = self.dialler.is_trying(attempt) && self.open.is_empty();
+        // A connection stays open if the network has dropped its reset.
+        let timeout = self.scale.ticks(CONFIRMATION_TIMEOUT);
+        let is_silent = self.open.iter().all(|conn| conn.is_silent(self.now, timeout));
+        let is_evidence = self.dialler.is_trying(attempt) && is_silent;
         self.step(Input::Failed(attempt, reason), out);
         is_evidence && self.dialler.on_refused()
     }
