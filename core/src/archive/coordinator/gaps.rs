@@ -59,7 +59,12 @@ impl Gaps {
         for (id, base) in core::mem::take(&mut cx.archiver.retention.found) {
             let is_usable = |id| cx.archiver.record.usable().any(|(usable, _)| usable == id);
             let previous = last_complete_before(id, cx);
-            let is_known = cx.state.joints.iter().any(|joint| joint.generation == id.0);
+            // A restart can begin at an earlier entry. That generation's joint covers this one's.
+            let later = cx.archiver.record.generations().iter().skip_while(|it| it.id != id);
+            let is_known = cx.state.joints.iter().any(|joint| {
+                joint.base_index <= base.id.index.0
+                    && later.clone().any(|it| it.id.0 == joint.generation)
+            });
             if !is_known && previous.is_some_and(|it| is_usable(it) && !cx.is_writing(it)) {
                 add_joint(id, base, previous, cx);
             }
