@@ -47,7 +47,7 @@ struct RunningCopy {
     member: usize,
     store: Store,
     archiver: Archiver,
-    /// Whether the member was further when the copy started.
+    /// Whether the member was at another entry when the copy started. One then seems to go backward.
     is_rewound: bool,
 }
 
@@ -163,7 +163,7 @@ fn start_copy(cluster: &mut Cluster, member: usize, rng: KeyedRng) {
     let record = cluster.hosts[member].data.generations.as_deref();
     let archiver = Archiver::new(config, rng.named("copy").number(), record, &store, now);
     let original = cluster.hosts[member].store();
-    let is_rewound = original.is_some_and(|it| it.applied().index > store.applied().index);
+    let is_rewound = original.is_some_and(|it| it.applied().index != store.applied().index);
     let copy = RunningCopy { member, store, archiver, is_rewound };
     cluster.destination.faults.copy = Some(Box::new(copy));
     cluster.log(format_args!("{} archiver: a copy of its data directory starts", Name(member)));

@@ -35,6 +35,8 @@ struct Member {
     starts: u32,
     /// The last generation that became complete, unless an alert has ended since.
     last_complete: Option<String>,
+    /// The last generation whose base arrived, possibly after its process had crashed.
+    last_arrived: Option<String>,
     /// A generation that was missing at a startup, and that the operator has not given up.
     missing: Option<String>,
     /// The generation of its alert, until that ends.
@@ -76,8 +78,11 @@ impl Member {
                 *process = Process { started: now, disturbed: now, ..Process::default() };
                 self.starts += 1;
                 self.has_outdated_files |= cluster.hosts[member].data.backup_state != self.state;
-                let last = self.missing.take().or_else(|| self.last_complete.clone());
-                self.missing = last.filter(|id| !cluster.destination.bucket.has_base(id));
+                let bucket = &cluster.destination.bucket;
+                // The member may have found a later generation, and then looks for that one.
+                let is_replaced = self.last_arrived.as_ref().is_some_and(|id| bucket.has_base(id));
+                let expected = self.last_complete.clone().filter(|_| !is_replaced);
+                self.missing = self.missing.take().or(expected).filter(|id| !bucket.has_base(id));
             }
             ArchiveEvent::Stopped => self.starts = 0,
             ArchiveEvent::Disturbed(slot, until) => {
@@ -88,6 +93,9 @@ impl Member {
             ArchiveEvent::Effect(Task::SaveState(file), _) => self.state = Some(file.clone()),
             ArchiveEvent::Effect(Task::PutReport(..), at) => process.reported = at,
             ArchiveEvent::Effect(Task::Request(Request::Put(upload), _), at) => {
+                if upload.name().ends_with(".last") {
+                    self.last_arrived = Some(generation_of(&upload.name()).to_owned());
+                }
                 process.uploads.insert(upload.name(), at);
             }
             // Its own removal is no loss. `archiving.rs` checks that a successor replaces it.
