@@ -196,15 +196,15 @@ impl Link {
 
     /// Handles [`Input::Failed`] for an attempt that failed with "connection refused".
     ///
-    /// Returns whether the peer appears to be down: every connection has closed or fallen silent,
-    /// and each of its addresses has refused one since. Pass that to
-    /// [`Member::report_down`](crate::member::Member::report_down).
+    /// Returns whether the peer appears to be down: no connection is open, and each of its addresses
+    /// has refused one since. Pass that to [`Member::report_down`](crate::member::Member::report_down).
     #[must_use]
     pub fn refused(&mut self, attempt: u64, reason: String, out: &mut Vec<Output>) -> bool {
-        // A connection stays open if the network has dropped its reset.
-        let timeout = self.scale.ticks(CONFIRMATION_TIMEOUT);
-        let is_silent = self.open.iter().all(|conn| conn.is_silent(self.now, timeout));
-        let is_evidence = self.dialler.is_trying(attempt) && is_silent;
+        let is_evidence = self.dialler.is_trying(attempt) && self.open.is_empty();
+        // If the network has dropped its reset, a connection outlives the peer's process.
+        let (now, timeout) = (self.now, self.scale.ticks(CONFIRMATION_TIMEOUT));
+        let silent = self.open.extract_if(.., |conn| conn.is_silent(now, timeout));
+        out.extend(silent.map(|conn| Output::Close(conn.id)));
         self.step(Input::Failed(attempt, reason), out);
         is_evidence && self.dialler.on_refused()
     }

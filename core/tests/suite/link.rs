@@ -242,7 +242,7 @@ fn next_attempt(link: &mut Link) -> u64 {
 }
 
 #[test]
-fn a_peer_is_down_once_no_connection_works_and_all_its_addresses_refuse() {
+fn a_peer_is_down_once_no_connection_is_open_and_all_its_addresses_refuse() {
     let refuse = |link: &mut Link| {
         let attempt = next_attempt(link);
         link.refused(attempt, "refused".into(), &mut Vec::new())
@@ -264,7 +264,7 @@ fn a_peer_is_down_once_no_connection_works_and_all_its_addresses_refuse() {
 
     link.step(Input::Accepted(3), out);
     let verdicts = [(); 40].map(|()| refuse(link));
-    assert_eq!((verdicts[1], verdicts[39]), (false, true), "the connection has fallen silent");
+    assert_eq!((verdicts[1], verdicts[39]), (false, true), "the silent connection is closed");
 }
 
 #[test]
