@@ -20,7 +20,7 @@ use super::wording;
 use crate::base::fast_map::FastMap;
 use crate::base::ids::index_of;
 use crate::base::keyed_rng::fold;
-use crate::base::time::{MILLI, Micros, Span, TICK};
+use crate::base::time::{MILLI, Micros, SECOND, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::links;
@@ -354,7 +354,8 @@ impl Efficiency {
                 // equal the last.
                 stable.own_entries = BTreeSet::from([own]);
             }
-            if !is_new {
+            // A checkpoint counts whole seconds, so more frequent ones repeat.
+            if !is_new && cluster.plan.settings.lease_checkpoint_interval >= SECOND {
                 let command = Command::decode(entry.command.clone()).map(|command| command.action);
                 let what = format!(
                     "leader {} appends entry {}, which repeats its earlier command {}",

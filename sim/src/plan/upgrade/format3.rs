@@ -164,7 +164,10 @@ pub(super) fn explain(line: &str) -> Option<String> {
             let old = name.join(" ");
             Some(renamed(&old, find(RENAMED_INVARIANTS, &old)?.name()))
         }
-        [old, ..] if NETWORK_SWITCHES.contains(&old) => Some(renamed(old, "network")),
+        [old, "on" | "off"] if NETWORK_SWITCHES.contains(&old) => Some(renamed(old, "network")),
+        [old, ..] if NETWORK_SWITCHES.contains(&old) => {
+            Some(format!("expected on or off; in format 4, {}", renamed(old, "network")))
+        }
         [old, ..] => match find_removed(old) {
             Some(removed) => Some(removed.explain()),
             None => Some(renamed(old, find(RENAMED_SETTINGS, old)?)),
@@ -193,7 +196,7 @@ fn translate(words: &[&str], is_written: bool) -> Translation {
             translate_expected_bug(bug, &name.join(" "))
         }
         [keyword, "on" | "off"] if NETWORK_SWITCHES.contains(&keyword) => Translation::Nothing,
-        [keyword, "0"] if POSITIVE_LIMITS.contains(&keyword) => {
+        [keyword, value] if POSITIVE_LIMITS.contains(&keyword) && value.parse() == Ok(0_u64) => {
             Translation::Warning(format!("{keyword} 0 no longer exists; the limit is the server's"))
         }
         [keyword, value] => match find_removed(keyword) {

@@ -161,3 +161,10 @@ fn format_4_rejects_an_old_keyword_and_names_the_new_one() {
         assert!(error.contains(reason), "{error}");
     }
 }
+
+#[test]
+fn an_old_setting_is_judged_by_its_value() {
+    let error = Parsed::new(&text(3, "peer-streams yes")).unwrap_err().to_string();
+    assert!(error.contains("expected on or off"), "{error}");
+    assert!(further_warnings(3, "load-threads 00").contains("load-threads 0 no longer exists"));
+}
