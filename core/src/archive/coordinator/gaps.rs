@@ -75,7 +75,8 @@ impl Gaps {
     pub(crate) fn next_task(&mut self, cx: &Context, now: Now) -> Option<Task> {
         if self.search.is_none() {
             let unjudged = cx.state.joints.iter().filter(|joint| joint.skipped.is_none());
-            let joint = *unjudged.min_by_key(|joint| joint.previous.is_none())?;
+            let ready = unjudged.filter(|joint| !self.may_be_covered(joint, cx));
+            let joint = *ready.min_by_key(|joint| joint.previous.is_none())?;
             // Without a record, any earlier generation may be this member's, or a former member's.
             let wait = 2 * cx.config.max_lag + cx.minute() / 30;
             if joint.previous.is_none()
@@ -90,6 +91,13 @@ impl Gaps {
             None => Some(Task::ListGenerations),
             Some(ids) => ids.last().copied().map(Task::Inspect),
         }
+    }
+
+    /// Whether this process is still uploading a base that would take the joint's place.
+    fn may_be_covered(&self, joint: &Joint, cx: &Context) -> bool {
+        let mut incomplete = cx.archiver.writers.iter().filter(|it| !it.is_restorable());
+        self.previous.is_some_and(|id| joint.previous == Some(id.0))
+            && incomplete.any(|it| it.base_mark.id.index.0 <= joint.base_index)
     }
 
     pub(crate) fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
@@ -161,6 +169,10 @@ fn add_joint(
     let previous = previous.map(|id| id.0);
     let joint = Joint { generation: id.0, previous, base_index, base_revision, ..Joint::default() };
     let joints = &mut cx.state.joints;
+    // Of two generations that follow the same one, only the earlier base can have a gap before it.
+    let is_covered =
+        |it: &Joint| previous.is_some() && it.previous == previous && it.base_index >= base_index;
+    joints.retain(|it| it.skipped.is_some() || !is_covered(it));
     joints.drain(..joints.len().saturating_sub(MAX_JOINTS - 1));
     joints.push(joint);
     joint

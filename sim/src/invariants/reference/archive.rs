@@ -133,8 +133,11 @@ impl Restores {
             (Err(RestoreError::OutOfReach { defect: Some(defect), .. }), _) => {
                 is_tampered(defect.generation) && !matches!(target, Target::Revision(_))
             }
-            // A time can lack entries across a gap.
-            (Err(RestoreError::OutOfReach { .. }), Target::Time(_)) => has_gap(&ranges),
+            // A time can lack entries across a gap. The base of a defective generation shows one too.
+            (Err(RestoreError::OutOfReach { .. }), Target::Time(_)) => {
+                let listed = catalog.generations().iter().filter_map(Generation::range);
+                has_gap(&ranges) || has_gap(&Vec::from_iter(listed))
+            }
             _ => false,
         };
         let (restored, ranges) = if needs_generation {
