@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use quorate_raft::{Membership, MemoryStorage, Write};
 use serde::Serialize;
 
-pub struct Disk {
+pub(crate) struct Disk {
     path: PathBuf,
     file: File,
     storage: MemoryStorage,
@@ -19,7 +19,7 @@ pub struct Disk {
 
 impl Disk {
     /// Reads the file, or creates it for a new node.
-    pub fn open(path: PathBuf, bootstrap: Membership) -> io::Result<Self> {
+    pub(crate) fn open(path: PathBuf, bootstrap: Membership) -> io::Result<Self> {
         let storage = match fs::read(&path) {
             Ok(bytes) => replay(&bytes)?,
             Err(error) if error.kind() == ErrorKind::NotFound => MemoryStorage::new(bootstrap),
@@ -28,17 +28,17 @@ impl Disk {
         Ok(Self { file: replace(&path, &storage)?, path, storage })
     }
 
-    pub fn storage(&self) -> &MemoryStorage {
+    pub(crate) fn storage(&self) -> &MemoryStorage {
         &self.storage
     }
 
-    pub fn persist(&mut self, write: &Write) -> io::Result<()> {
+    pub(crate) fn persist(&mut self, write: &Write) -> io::Result<()> {
         self.storage.persist(write);
         append(&mut self.file, write)
     }
 
     /// Makes any other change durable.
-    pub fn update(&mut self, change: impl FnOnce(&mut MemoryStorage)) -> io::Result<()> {
+    pub(crate) fn update(&mut self, change: impl FnOnce(&mut MemoryStorage)) -> io::Result<()> {
         change(&mut self.storage);
         self.file = replace(&self.path, &self.storage)?;
         Ok(())
