@@ -13,7 +13,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use quorate_common::command_line::is_value_of;
 use quorate_common::url::without_password;
 
-use super::unused::{self, ConfigNotice};
+use super::unused::ConfigNotice;
 
 /// An invalid command line: what to print, and the exit code of the process.
 #[derive(PartialEq, Eq, Debug)]
@@ -81,8 +81,7 @@ pub(crate) fn normalize(
     Ok(arguments)
 }
 
-/// Drops flags with an empty value (`--flag=` or `--flag ""`), as etcd does. For compatibility with
-/// the first release, also attaches a separate `true` or `false` to an ignored boolean flag.
+/// Drops flags with an empty value (`--flag=` or `--flag ""`), as etcd does.
 fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = Vec::with_capacity(line.len());
     for arg in line {
@@ -97,13 +96,6 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
         }
         if bytes.is_empty() && pending_flag.is_some_and(|last| !requires_equals(last)) {
             arguments.pop();
-        } else if (arg == "true" || arg == "false")
-            && pending_flag.and_then(|last| last.to_str()).is_some_and(unused::is_switch)
-        {
-            arguments.last_mut().into_iter().for_each(|last| {
-                last.push("=");
-                last.push(&arg);
-            });
         } else {
             arguments.push(arg);
         }
@@ -235,13 +227,10 @@ mod tests {
     }
 
     #[test]
-    fn drops_empty_values_and_attaches_booleans() {
+    fn drops_empty_values() {
         let normal = |words: &[&str]| normalize(&line(words), |_| None, &[]).unwrap();
         let given = ["-wal-dir", "", "--cert-file=", "--name", "a", "--enable-v2", "--debug"];
         assert_eq!(normal(&given), line(&["--name", "a", "--enable-v2", "--debug"]));
-        let given = ["--enable-v2", "true", "--experimental-pre-vote", "false", "--name", "true"];
-        let expected = ["--enable-v2=true", "--experimental-pre-vote=false", "--name", "true"];
-        assert_eq!(normal(&given), line(&expected));
     }
 
     #[test]

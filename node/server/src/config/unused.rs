@@ -153,13 +153,6 @@ pub(crate) fn add_to(command: Command) -> Command {
     command.args(names.map(flag))
 }
 
-/// Whether an argument is one of the boolean flags or `--enable-v2`, without a value.
-pub(crate) fn is_switch(word: &str) -> bool {
-    let name = word.strip_prefix("--").unwrap_or_default();
-    let name = name.strip_prefix(EXPERIMENTAL).unwrap_or(name);
-    name == "enable-v2" || SWITCHES.contains(&name)
-}
-
 /// Returns one notice per reason for the unused flags that are set. Fails if one is rejected.
 pub(crate) fn check(matches: &ArgMatches) -> Result<Vec<ConfigNotice>, UsageError> {
     let mut reasons: Vec<(bool, &str, Vec<String>)> = Vec::new();
