@@ -170,13 +170,12 @@ async fn an_old_release_that_dials_gets_the_remedy_which_is_logged_once() {
             Handshake { versions, ..handshake.clone() }.send(&members[0].peer_url);
         assert!(head.starts_with("HTTP/1.1 412 "), "{head}");
         let mut body = Vec::new();
-        while !body.ends_with(b"\r\n0\r\n\r\n") {
+        while !body.ends_with(UPGRADE.as_bytes()) {
             let mut byte = [0];
-            stream.read_exact(&mut byte).unwrap();
+            let read = stream.read_exact(&mut byte);
+            assert!(read.is_ok(), "{read:?} after {}", String::from_utf8_lossy(&body));
             body.push(byte[0]);
         }
-        let text = String::from_utf8(body).unwrap();
-        assert!(text.contains(UPGRADE), "{text}");
     }
     wait("the warning", || members[0].log().contains(UPGRADE).then_some(()));
     put_with_retry(&client, "still", "there").await;
