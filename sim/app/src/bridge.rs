@@ -39,7 +39,7 @@ impl<F> Drop for Bridge<F> {
 }
 
 /// Runs the main future of a process on a runtime of its own.
-pub async fn run<F: Future>(sim: &Sim, client: ClientId, main: F) -> F::Output {
+pub(crate) async fn run<F: Future>(sim: &Sim, client: ClientId, main: F) -> F::Output {
     let mut bridge = Bridge(None);
     let (runtime, main) = bridge.0.insert((new_runtime(sim, client), Box::pin(main)));
     loop {
@@ -97,7 +97,7 @@ fn new_runtime(sim: &Sim, client: ClientId) -> Runtime {
 }
 
 /// Serves a client's calls on a loopback port, from the current process, and returns its URL.
-pub fn listen(sim: Sim, client: ClientId, member: Option<usize>) -> io::Result<String> {
+pub(crate) fn listen(sim: Sim, client: ClientId, member: Option<usize>) -> io::Result<String> {
     let runtime = Handle::try_current();
     let runtime = runtime.map_err(|_| io::Error::other("`Channel::url` needs `Test::on_tokio`"))?;
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;

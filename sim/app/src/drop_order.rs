@@ -17,7 +17,7 @@ thread_local! {
 
 /// Runs `teardown`, and only then drops the [`Ordered`] values that it has dropped.
 #[cfg(feature = "tokio-bridge")]
-pub fn in_order(teardown: impl FnOnce()) {
+pub(crate) fn in_order(teardown: impl FnOnce()) {
     DEFERRED.set(Some(BTreeMap::new()));
     teardown();
     drop(DEFERRED.take());

@@ -69,7 +69,7 @@ impl Errors {
 
     /// Returns the last panic since the previous call, as an error.
     #[cfg(all(feature = "tokio-bridge", tokio_unstable))]
-    pub fn take_panic(&self) -> Option<String> {
+    pub(crate) fn take_panic(&self) -> Option<String> {
         lock(&self.last_panic).take()
     }
 

@@ -120,13 +120,13 @@ mod imp {
 
 #[cfg(not(madsim))]
 mod imp {
-    pub struct Runtime;
+    pub(crate) struct Runtime;
 
     #[derive(Clone)]
-    pub enum Node {}
+    pub(crate) enum Node {}
 
     impl Runtime {
-        pub fn new(_: u64) -> Self {
+        pub(crate) fn new(_: u64) -> Self {
             panic!(
                 "this test was built without `--cfg madsim`, so it cannot simulate. Run it with\n\n    \
                  RUSTFLAGS=\"--cfg madsim\" cargo test\n\nand use madsim's tasks and timers \
@@ -134,22 +134,22 @@ mod imp {
             )
         }
 
-        pub fn block_on<T>(&self, _: impl Future<Output = T>) -> T {
+        pub(crate) fn block_on<T>(&self, _: impl Future<Output = T>) -> T {
             unreachable!("there is no runtime")
         }
     }
 
     impl Node {
-        pub fn new(_: &str) -> Option<Self> {
+        pub(crate) fn new(_: &str) -> Option<Self> {
             None
         }
 
-        pub fn spawn(&self, _: impl Future<Output = ()> + Send + 'static) {}
+        pub(crate) fn spawn(&self, _: impl Future<Output = ()> + Send + 'static) {}
 
-        pub fn spawn_local(&self, _: impl AsyncFnOnce() + Send + 'static) {}
+        pub(crate) fn spawn_local(&self, _: impl AsyncFnOnce() + Send + 'static) {}
 
-        pub fn set_paused(&self, _: bool) {}
+        pub(crate) fn set_paused(&self, _: bool) {}
 
-        pub fn kill(&self) {}
+        pub(crate) fn kill(&self) {}
     }
 }

@@ -6,7 +6,7 @@ use quorate_raft::StateMachine;
 use serde_json::Value;
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
-pub struct Machine {
+pub(crate) struct Machine {
     pub sum: u64,
     values: BTreeMap<String, String>,
     /// The last append of each client. A retry can be in the log twice, but takes effect once.
@@ -22,7 +22,7 @@ struct Append {
 }
 
 impl Machine {
-    pub fn get(&self, key: &str) -> &str {
+    pub(crate) fn get(&self, key: &str) -> &str {
         self.values.get(key).map_or("", String::as_str)
     }
 }
