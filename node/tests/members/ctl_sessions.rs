@@ -222,14 +222,15 @@ fn lease_expiry_and_keep_alive() {
             let mut stream = run.start(&format!("lease keep-alive {lease} -w {format}"));
             stream.wait_lines(1);
             run.ctl(&format!("lease revoke {lease}"));
-            run.record_exit(stream);
+            run.record_periodic(stream);
         }
         // Keep a lease alive beyond its TTL, and then let it expire.
         let lease = grant(run);
         let mut stream = run.start(&format!("lease keep-alive {lease}"));
         stream.wait_lines(6);
         run.ctl("get of --prefix");
-        run.record_lines(stream, 6);
+        stream.signal("KILL");
+        run.record_periodic(stream);
         std::thread::sleep(std::time::Duration::from_secs(5));
         run.ctl("get of --prefix");
         run.ctl(&format!("lease timetolive {lease}"));

@@ -6,10 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::api::etcdserverpb::*;
+use tokio::task::JoinHandle;
 
 use crate::common::proxy::Proxy;
 use crate::common::raw::{Connection, Stream};
-use crate::common::{Server, wait};
+use crate::common::{SOON, Server, wait};
 use crate::large_store::{all, assert_whole, evicted, long_keys, send, value};
 use crate::stalled_clients::metric;
 
@@ -30,6 +31,11 @@ async fn call(connection: &mut Connection, method: &str, request: &impl Message)
     stream.send(request);
     stream.finish();
     stream
+}
+
+/// Waits for a reader. Its timeout begins here, because the test has throttled it until now.
+async fn finished<T>(reader: JoinHandle<T>) -> T {
+    tokio::time::timeout(SOON, reader).await.expect("timed out waiting for a response").unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,7 +83,7 @@ async fn only_the_response_with_a_closed_window_is_canceled_on_a_slow_connection
     let mut reads = Vec::new();
     for _ in 0..110 {
         let mut read = call(&mut connection, "KV/Range", &range).await;
-        reads.push(tokio::spawn(async move { read.next::<RangeResponse>().await.map(drop) }));
+        reads.push(tokio::spawn(async move { read.read::<RangeResponse>().await.map(drop) }));
     }
     // At most one of these fits, even if they overtake the other requests.
     let waiting = [send(&member, "KV/Range", &keys).await, send(&member, "KV/Range", &keys).await];
@@ -90,7 +96,7 @@ async fn only_the_response_with_a_closed_window_is_canceled_on_a_slow_connection
     drop(waiting);
     IS_SLOW.store(false, Relaxed);
     for read in reads {
-        read.await.unwrap().unwrap();
+        finished(read).await.unwrap();
     }
     assert!(
         unread.next::<RangeResponse>().await.unwrap_err().message().contains("stopped reading")
@@ -110,9 +116,9 @@ async fn slow_lists_delay_no_prompt_client_and_complete() {
             let mut list = call(&mut connection, method, &RangeRequest { limit, ..all() }).await;
             lists.push(tokio::spawn(async move {
                 let kvs = match method {
-                    "KV/Range" => list.next::<RangeResponse>().await.unwrap().kvs,
+                    "KV/Range" => list.read::<RangeResponse>().await.unwrap().kvs,
                     _ => {
-                        list.next::<RangeStreamResponse>()
+                        list.read::<RangeStreamResponse>()
                             .await
                             .unwrap()
                             .range_response
@@ -137,7 +143,7 @@ async fn slow_lists_delay_no_prompt_client_and_complete() {
 
     IS_SLOW.store(false, Relaxed);
     for list in lists {
-        list.await.unwrap();
+        finished(list).await;
     }
     assert_eq!(metric(&member, "quorate_responses_canceled_total"), 0.0);
 }

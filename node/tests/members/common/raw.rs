@@ -128,7 +128,8 @@ impl Stream {
         tokio::time::timeout(SOON, self.read_chunk()).await.expect("timed out waiting for data")
     }
 
-    async fn read<M: Message + Default>(&mut self) -> Result<M, End> {
+    /// Like [`Self::next`], without a timeout.
+    pub(crate) async fn read<M: Message + Default>(&mut self) -> Result<M, End> {
         loop {
             if let Some(length) = self.buffer.get(1..PREFIX) {
                 let total = PREFIX + u32::from_be_bytes(length.try_into().unwrap()) as usize;

@@ -9,6 +9,7 @@
 //! Servers that start empty respond identically to the same commands, including revisions. Ports,
 //! IDs and durations necessarily differ, and are masked.
 
+use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -218,6 +219,14 @@ impl Session {
         stream.wait_lines(lines);
         std::thread::sleep(QUIET_PERIOD);
         stream.child.kill().unwrap();
+        self.record_exit(stream);
+    }
+
+    /// Like `record_exit`, but omits repeated lines, whose number depends on the machine's speed.
+    pub(crate) fn record_periodic(&mut self, mut stream: Stream) {
+        stream.output.extend(stream.lines.iter());
+        let mut seen = HashSet::new();
+        stream.output.retain(|line| seen.insert(line.clone()));
         self.record_exit(stream);
     }
 
