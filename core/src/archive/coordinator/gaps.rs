@@ -50,7 +50,10 @@ impl Gaps {
     /// Records the joints of the generations that have become complete.
     pub(crate) fn update(&mut self, cx: &mut Context, now: Now) {
         for (id, base, before) in core::mem::take(&mut cx.archiver.joints) {
-            let joint = add_joint(id, base, before.map(|(id, _)| id).or(self.previous), cx);
+            let joint = new_joint(id, base, before.map(|(id, _)| id).or(self.previous));
+            // This process continues its generation through any later base.
+            cx.state.joints.retain(|it| !is_preceded_by(it, &joint));
+            add_joint(joint, cx);
             if let Some((_, end)) = before {
                 self.judge(joint, Some(end), cx, now);
             }
@@ -66,7 +69,12 @@ impl Gaps {
                     && later.clone().any(|it| it.id.0 == joint.generation)
             });
             if !is_known && previous.is_some_and(|it| is_usable(it) && !cx.is_writing(it)) {
-                add_joint(id, base, previous, cx);
+                let joint = new_joint(id, base, previous);
+                // This generation is closed, and may end before a later base.
+                for later in cx.state.joints.iter_mut().filter(|it| is_preceded_by(it, &joint)) {
+                    later.previous = Some(id.0);
+                }
+                add_joint(joint, cx);
             }
         }
     }
@@ -159,23 +167,28 @@ fn last_complete_before(id: GenerationId, cx: &Context) -> Option<GenerationId> 
     earlier.iter().rfind(|it| it.completed.is_some()).map(|it| it.id)
 }
 
-fn add_joint(
-    id: GenerationId,
-    base: Mark,
-    previous: Option<GenerationId>,
-    cx: &mut Context,
-) -> Joint {
-    let (base_index, base_revision) = (base.id.index.0, base.revision);
-    let previous = previous.map(|id| id.0);
-    let joint = Joint { generation: id.0, previous, base_index, base_revision, ..Joint::default() };
+fn new_joint(id: GenerationId, base: Mark, previous: Option<GenerationId>) -> Joint {
+    Joint {
+        generation: id.0,
+        previous: previous.map(|id| id.0),
+        base_index: base.id.index.0,
+        base_revision: base.revision,
+        ..Joint::default()
+    }
+}
+
+/// Whether `new` comes between an unjudged `joint` and the generation that both follow.
+fn is_preceded_by(joint: &Joint, new: &Joint) -> bool {
+    joint.skipped.is_none()
+        && new.previous.is_some()
+        && joint.previous == new.previous
+        && joint.base_index >= new.base_index
+}
+
+fn add_joint(joint: Joint, cx: &mut Context) {
     let joints = &mut cx.state.joints;
-    // Of two generations that follow the same one, only the earlier base can have a gap before it.
-    let is_covered =
-        |it: &Joint| previous.is_some() && it.previous == previous && it.base_index >= base_index;
-    joints.retain(|it| it.skipped.is_some() || !is_covered(it));
     joints.drain(..joints.len().saturating_sub(MAX_JOINTS - 1));
     joints.push(joint);
-    joint
 }
 
 /// Whether a generation no longer reaches the next one, as it once did. Its listing alone does not
