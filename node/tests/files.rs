@@ -211,6 +211,20 @@ fn assert_has_keyspace(member: &Member, manifest: &str) {
     assert!(member.ctl(&["lease", "list"]).contains(after("leases")));
 }
 
+/// Waits until the leader has found its state hash on all members.
+fn assert_equal_state_hashes(members: &[Member]) {
+    let has_compared_all = |member: &Member| {
+        let log = member.log();
+        let mut comparisons = log.lines().filter(|line| line.contains("the leader's state hash"));
+        comparisons.any(|line| line.contains("\"members\":3"))
+    };
+    let begin = Instant::now();
+    while !members.iter().any(has_compared_all) {
+        assert!(begin.elapsed() < STARTUP_TIMEOUT, "{}", members[0].log());
+        sleep(Duration::from_millis(50));
+    }
+}
+
 #[test]
 fn killed_member_of_format_1_opens_intact_and_accepts_writes() {
     let initial_cluster = "one=http://127.0.0.1:27580";
@@ -236,6 +250,7 @@ fn three_members_of_format_1_open_intact_and_accept_writes() {
     // The release that wrote this data could not apply such an entry.
     members[0].ctl(&["role", "add", "reader"]);
     assert_eq!(members[2].ctl(&["role", "list"]).trim(), "reader");
+    assert_equal_state_hashes(&members);
 }
 
 /// Checks the compaction, users and permissions of the cluster that 6e98bee4 wrote.
@@ -288,6 +303,7 @@ fn a_grown_cluster_of_6e98bee4_opens_with_all_its_data() {
         assert!(response.contains(r#""value":"kept""#), "{response}");
     }
     members[0].ctl(&["put", "next", "1"]);
+    assert_equal_state_hashes(&members);
 }
 
 #[track_caller]
@@ -329,7 +345,25 @@ fn archiving_clusters_open_intact_and_accept_writes() {
         members.iter().for_each(Member::wait_ready);
         members.iter().for_each(|member| assert_has_archived_data(member, release));
         members[0].ctl(&["put", "next", "1"]);
+        assert_equal_state_hashes(&members);
     }
+}
+
+/// One member applies the release's WAL again, and the others keep the hash that it stored. If the
+/// WAL is compacted, that member gets a snapshot instead.
+#[test]
+fn a_backend_that_is_rebuilt_from_a_released_wal_has_the_same_state_hash() {
+    let clusters = ARCHIVING.map(|release| format!("{release}/archiving"));
+    let mut rebuilt = 0;
+    for prefix in clusters.iter().map(String::as_str).chain(["format-1/three-members"]) {
+        let ports = PEER_PORTS.lock();
+        let mut members = Member::released_cluster(*ports, prefix);
+        fs::remove_dir_all(members[2].directory.path().join("data/member/store")).unwrap();
+        members.iter_mut().for_each(Member::start);
+        assert_equal_state_hashes(&members);
+        rebuilt += usize::from(!members[2].log().contains("installed a snapshot"));
+    }
+    assert!(rebuilt > 0);
 }
 
 #[test]
@@ -369,6 +403,7 @@ fn a_migrated_cluster_of_format_2_opens_and_moves_its_fences() {
                 sleep(Duration::from_millis(5));
             }
         }
+        assert_equal_state_hashes(&members);
         members.iter_mut().for_each(Member::kill);
     }
 }

@@ -5,6 +5,7 @@ mod auto_compaction;
 mod auto_defrag;
 mod corruption_check;
 mod early_merge;
+mod state_check;
 mod v2_expiry;
 mod write_stall;
 
@@ -16,5 +17,6 @@ pub use corruption_check::{
     HashCheck, HashCheckInput, HashCheckOutput, HashCheckSchedule, HashQuery, MemberSample,
 };
 pub use early_merge::EarlyMerge;
+pub use state_check::{StateCheck, StateCheckOutput, StateHash, StateMessage};
 pub use v2_expiry::V2Expiry;
 pub use write_stall::Unmerged;

@@ -319,9 +319,9 @@ impl Admission {
         self.on_join_response(&theirs.from).map_err(HandshakeError::PeerStale)
     }
 
-    /// Rejects this directory, because its Raft log contradicts that of `leader`.
-    pub fn on_divergence(&mut self, leader: NodeId) {
-        self.reject(Rejection { has_diverged: true, ..Rejection::new(leader, RejectReason::Copy) });
+    /// Rejects this directory, because its history contradicts that of the quorum of `peer`.
+    pub fn on_divergence(&mut self, peer: NodeId) {
+        self.reject(Rejection { has_diverged: true, ..Rejection::new(peer, RejectReason::Copy) });
     }
 
     fn screen(&self, from: &Introduction, processes: &mut PeerProcesses) -> Result<(), Deferral> {

@@ -39,7 +39,7 @@ pub struct Rejection {
     pub by: NodeId,
     /// What the evidence shows.
     pub reason: RejectReason,
-    /// Whether the evidence is a Raft log that contradicts this member's.
+    /// Whether the evidence is a history that contradicts this member's.
     pub(super) has_diverged: bool,
 }
 
@@ -106,7 +106,7 @@ impl Rejection {
         Self { by, reason, has_diverged: false }
     }
 
-    /// Whether the directory's Raft log contradicts the leader's, so that it may have writes that no
+    /// Whether the directory's history contradicts a quorum's, so that it may have writes that no
     /// other member has.
     #[must_use]
     pub fn has_diverged(&self) -> bool {

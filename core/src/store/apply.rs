@@ -40,6 +40,10 @@ use crate::entry::Entry;
 use crate::request::{RequestOutcome, check, requester};
 use crate::types::{Index, LogId, RequestId};
 
+/// The number of earlier state hashes that a store keeps. It exceeds the number of entries by which
+/// a leader's store can lag behind a follower's before the leader rejects proposals.
+const MAX_EARLIER_HASHES: usize = 8192;
+
 /// An entry that has been decoded and authorized.
 #[derive(Debug)]
 pub(super) struct Started {
@@ -108,6 +112,7 @@ impl Store {
         let has_changed = !effects.rows.is_empty() || self.compact_revision() != compacted;
         if !has_changed {
             self.applied = applied;
+            self.earlier_hashes.clear();
         }
         Ok(has_changed)
     }
@@ -265,6 +270,10 @@ impl Store {
         for row in &rows[started.hashes.len()..] {
             digest.word(self.tally.add_row(row));
         }
+        if self.earlier_hashes.len() == MAX_EARLIER_HASHES {
+            self.earlier_hashes.pop_front();
+        }
+        self.earlier_hashes.push_back(self.state_hash);
         self.state_hash = digest.finish();
         self.size = self.size.max(self.tally.bytes);
     }

@@ -18,6 +18,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -347,6 +348,7 @@ impl PartialStore {
             feature_level,
             v2,
             state_hash,
+            earlier_hashes: VecDeque::new(),
             tally,
             size,
         })

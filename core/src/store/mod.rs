@@ -56,6 +56,7 @@ mod v2;
 mod versions;
 mod write;
 
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
@@ -107,7 +108,7 @@ use crate::api::{Method, RequestError, Subject, short_header};
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;
-use crate::types::{ClusterId, LeaseId, LogId, NodeId};
+use crate::types::{ClusterId, Index, LeaseId, LogId, NodeId};
 use crate::version::ClusterVersion;
 
 /// The state that the log replicates.
@@ -123,6 +124,8 @@ pub struct Store {
     feature_level: FeatureLevel,
     v2: V2Keys,
     state_hash: u64,
+    /// The state hashes before each of the last entries, oldest first. They are not stored.
+    earlier_hashes: VecDeque<u64>,
     tally: Tally,
     size: u64,
 }
@@ -142,6 +145,7 @@ impl Store {
             feature_level: FeatureLevel::BASE,
             v2: V2Keys::default(),
             state_hash: 0,
+            earlier_hashes: VecDeque::new(),
             tally: Tally::default(),
             size: 0,
         }
@@ -176,6 +180,14 @@ impl Store {
     #[must_use]
     pub fn state_hash(&self) -> u64 {
         self.state_hash
+    }
+
+    /// Returns the state hash after the entry at `index`, if that is the last applied one or was
+    /// applied recently.
+    #[must_use]
+    pub fn state_hash_at(&self, index: Index) -> Option<u64> {
+        let later_entries = usize::try_from(self.applied.index.0.checked_sub(index.0)?).ok()?;
+        self.earlier_hashes.iter().chain([&self.state_hash]).nth_back(later_entries).copied()
     }
 
     /// Hashes the whole state from scratch, which detects changes that no entry caused. History
@@ -214,6 +226,12 @@ impl Store {
     #[must_use]
     pub fn has_removed(&self, member: NodeId) -> bool {
         self.cluster.has_removed(member)
+    }
+
+    /// Whether a CORRUPT alarm names a member.
+    #[must_use]
+    pub fn is_corrupt(&self, member: NodeId) -> bool {
+        self.alarms.contains(alarms::Alarm { member, kind: AlarmType::Corrupt.into() })
     }
 
     /// Whether a member is a learner.

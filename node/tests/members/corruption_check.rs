@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::common::cluster::{start_all, started};
+use crate::common::cluster::{assert_equal_state_hashes, start_all, started};
 use crate::common::{Server, quorate, run_to_exit, wait};
 
 fn ctl(members: &[Server], line: &str) -> (Option<i32>, String) {
@@ -25,7 +25,8 @@ fn copy(from: &Path, to: &Path) {
 /// match the WAL.
 fn try_diverged_cluster(flags: &[&str]) -> Option<Vec<Server>> {
     let mut members = Server::cluster(3);
-    for flag in flags {
+    // The state hashes differ too, and that check would stop the member first.
+    for flag in flags.iter().chain(&["--state-hash-check=false"]) {
         members = members.into_iter().map(|member| member.with(flag)).collect();
     }
     let directory = tempfile::tempdir().unwrap();
@@ -120,4 +121,26 @@ fn initial_check_stops_a_diverged_member() {
     let members = diverged_cluster(&["--feature-gates=InitialCorruptCheck=true"]);
     wait("the refusal", || members[2].log().contains("corruption check failed").then_some(()));
     assert!(!members[0].log().contains("corruption check failed"), "a healthy one is refused");
+}
+
+#[test]
+fn members_that_differ_raise_an_alarm_until_a_quorum_makes_one_exit() {
+    let mut members = diverged_cluster(&[]);
+    members.iter_mut().for_each(Server::kill);
+    let mut members: Vec<_> =
+        members.into_iter().map(|it| it.without("--state-hash-check")).collect();
+    members[0].start();
+    members[2].start();
+    let alarms = |member: &[Server]| ctl(member, "alarm list").1.matches("CORRUPT").count();
+    wait("two alarms", || (alarms(&members[..1]) == 2).then_some(()));
+    let backup = members[0].data.with_file_name("backup.db");
+    assert_eq!(ctl(&members[..1], &format!("snapshot save {}", backup.display())).0, Some(0));
+
+    members[1].start();
+    assert_eq!(members[2].wait_for_exit().code(), Some(1));
+    let (code, error) = members[2].run_expecting_failure();
+    assert!(code == Some(1) && error.contains("First save the writes"), "{error}");
+    assert_eq!(ctl(&members[..2], "alarm disarm").0, Some(0));
+    wait("a put", || (ctl(&members[..2], "put k more").0 == Some(0)).then_some(()));
+    assert_equal_state_hashes(&members[..2]);
 }

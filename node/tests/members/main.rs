@@ -9,6 +9,7 @@
 //! | `prometheus`, `profile` | a real Prometheus, with etcd's dashboards and alerts; CPU profiles |
 //! | `alerts`, `request_log`, `descriptors` | the packaged alert rules; `--log-requests`; running out of file descriptors |
 //! | `discovery` | bootstrapping a cluster by discovery |
+//! | `corruption_check`, `state_hashes` | members that differ are found, and healthy ones are not |
 //! | `peers` | the peer port and its connections |
 //! | `membership`, `replacing` | adding, promoting, replacing and removing members, also as in old etcd guides |
 //! | `turnover` | replacing every member of a cluster under load |
@@ -143,6 +144,7 @@ mod sockets;
 mod split_brain;
 mod stalled_clients;
 mod startup_errors;
+mod state_hashes;
 mod systemd;
 mod tls;
 mod turnover;

@@ -137,8 +137,8 @@ async fn invalid_handshakes_are_rejected_with_a_reason() {
     assert_rejected(build(cluster ^ 1, from, to), "412", "cluster ID mismatch");
     assert_rejected(build(cluster, from, from), "412", "this is member ");
     assert_rejected(build(cluster, to, to), "503", "another process is already running");
-    let newer = Handshake { versions: "7-8", ..handshake.clone() };
-    assert_rejected(newer, "412", "this member supports Quorate peer protocol 6, not 7 to 8");
+    let newer = Handshake { versions: "8-9", ..handshake.clone() };
+    assert_rejected(newer, "412", "this member supports Quorate peer protocol 6 to 7, not 8 to 9");
     let unidentified = Handshake { directory: String::new(), ..handshake.clone() };
     assert_rejected(unidentified, "400", "invalid handshake: malformed quorate-directory");
     assert!(members[0].log().contains("cluster ID mismatch"));
@@ -242,7 +242,7 @@ async fn invalid_message_closes_the_stream_with_a_reason() {
 async fn member_responds_on_the_connection_that_its_peer_opened() {
     let (members, _, handshake) = without_one().await;
     let (mut stream, head) = handshake.send(&members[0].peer_url);
-    assert!(head.to_lowercase().contains("quorate-versions: 6-6"), "{head}");
+    assert!(head.to_lowercase().contains("quorate-versions: 6-7"), "{head}");
     // Send a heartbeat frame with this side's ID for the connection.
     stream.write_all(&frame(0x8000_0008, &[7; 8])).unwrap();
     let mut header = [0; 12];

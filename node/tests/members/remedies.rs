@@ -342,7 +342,7 @@ async fn check_later_copy_exits(restarts: usize) {
     members.iter().zip(copies).for_each(|(member, copy)| put_back(&copy, &member.data));
     start_all(&mut members);
     // The second start finds the verdict in the identity file.
-    let error = [(); 2].map(|()| error_of(&ahead, "contradicts that of the leader"))[1].clone();
+    let error = [(); 2].map(|()| error_of(&ahead, "contradicts that of member"))[1].clone();
     put_with_retry(&members[0].client().await, "has", "a quorum").await;
 
     let (_, advice) = error.split_once("First save").unwrap();

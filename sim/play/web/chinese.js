@@ -181,7 +181,7 @@ const CHINESE = {
   "raft election": "Raft 选举", "raft reads": "Raft 读取", "raft replication": "Raft 复制", "raft snapshots": "Raft 快照",
   archive: "归档", auth: "认证", backend: "后端", diagnosis: "诊断", disks: "磁盘", lease: "租约", lifecycle: "生命周期", lock: "锁",
   maintenance: "维护", membership: "成员变更", migration: "迁移", mvcc: "MVCC", requests: "请求", startup: "启动",
-  transport: "传输", wal: "WAL", watch: "监听",
+  state_check: "状态校验", transport: "传输", wal: "WAL", watch: "监听",
   running: "运行", paused: "已暂停", down: "已停机", starting: "正在启动", removed: "已移除", spare: "备用",
   leader: "领导者", term: "任期", follower: "跟随者", candidate: "候选者", "pre-candidate": "预备候选者",
   "no requests yet": "还没有请求", watches: "正在监听", "lock client": "锁客户端", "has the lock": "持有锁",

@@ -305,6 +305,8 @@ counters! {
     OwnCompactions = "compactions by members",
     /// Corruption checks in which at least two members reported their hashes.
     Comparisons = "comparisons of members",
+    /// Rounds of the state check in which a follower reported the leader's hash.
+    StateComparisons = "comparisons of state hashes",
     /// Backups that were made, and restored.
     Backups = "backups",
     /// Machines that became members during a run.

@@ -202,6 +202,7 @@ fn assemble(
             cluster.plan.settings.corrupt_check_interval,
             cluster.plan.settings.members as usize,
         ),
+        state_check: super::state_check::StateChecking::default(),
         backup: None,
         archiving: None,
         v2_expiry: V2ExpiryState::default(),

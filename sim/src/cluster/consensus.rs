@@ -149,6 +149,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     }
     watch_hub::tick(cluster, member, ticks);
     if ticks > 0 {
+        super::state_check::tick(cluster, member, Ticks(ticks))?;
         observations::tick(cluster, member, Ticks(ticks));
         links::tick(cluster, hooks, member, ticks);
         if cluster.plan.settings.learner_reads && cluster.is_learner(member) {

@@ -31,6 +31,7 @@ use super::response_memory::Budget;
 use super::router::{CallOrigin, PendingCall};
 use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
+use super::state_check::StateChecking;
 use super::stream_queues::StreamQueues;
 use super::v2_expiry::V2ExpiryState;
 use super::watch_hub::HubActor;
@@ -158,6 +159,7 @@ pub(crate) struct Running {
     pub lifecycle: Lifecycle,
     pub compactor: Option<AutoCompaction>,
     pub corruption_check: Option<HashCheck>,
+    pub state_check: StateChecking,
     pub backup: Option<ActiveBackup>,
     pub archiving: Option<Box<Archiving>>,
     pub v2_expiry: V2ExpiryState,

@@ -62,6 +62,7 @@ mod responses;
 pub(crate) mod router;
 pub(crate) mod slow_readers;
 mod snapshotter;
+mod state_check;
 mod stream_queues;
 pub(crate) mod streams;
 pub(crate) mod sweeper;

@@ -273,7 +273,9 @@ fn the_reference_lists_exactly_the_keywords_of_the_parser() {
             let machine = if form.starts_with("add") { "2" } else { "1" };
             let step = if cells[1] == "Option" { "restart 1 " } else { "" };
             let lines = format!("{step}{}; restart 1", form.replace(['M', 'N'], machine));
-            assert_eq!(warnings(&lines).err(), None, "{lines}");
+            // Some steps need more members than this plan has.
+            let error = warnings(&lines).err().filter(|it| !it.contains("has no effect"));
+            assert_eq!(error, None, "{lines}");
         }
     }
     let errors = ["unknown", "add 2 unknown"].map(|line| warnings(line).unwrap_err());

@@ -116,6 +116,7 @@ impl Store {
     pub fn continue_at(&mut self, base: LogId, members: Vec<Member>) {
         assert!(base.index > self.applied.index, "{base} is not after {}", self.applied);
         self.applied.index = Index(base.index.0 - 1);
+        self.earlier_hashes.clear();
         self.replay(&Entry {
             index: base.index,
             term: base.term,

@@ -1,4 +1,4 @@
-//! Flags for corruption checks, which compare the members' keyspace hashes.
+//! Flags for corruption checks, which compare the members' hashes.
 
 use std::time::Duration;
 
@@ -15,6 +15,11 @@ use super::parse_bool;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Corruption checks")]
 pub(crate) struct CorruptionCheckFlags {
+    /// Compare the members' state hashes continuously, and exit if this member's history differs
+    /// from a quorum's
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "true", default_missing_value = "true", value_parser = parse_bool)]
+    state_hash_check: bool,
     /// Interval at which the leader compares the keyspace hashes of all members; 0 disables the
     /// check
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "0s")]
@@ -42,6 +47,8 @@ pub(crate) struct CorruptionCheckFlags {
 /// The enabled corruption checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CorruptionCheckConfig {
+    /// Whether this member takes part in the comparison of state hashes.
+    pub state_hashes: bool,
     /// Whether to check before this member starts participating.
     pub at_start: bool,
     /// The periodic checks that this member runs as leader.
@@ -66,7 +73,7 @@ impl CorruptionCheckFlags {
             regular: (!periodic_interval.is_zero()).then(|| ticks(periodic_interval)),
             compactions: compactions.then(|| ticks(compaction_interval)),
         };
-        Ok(CorruptionCheckConfig { at_start, while_leading })
+        Ok(CorruptionCheckConfig { state_hashes: self.state_hash_check, at_start, while_leading })
     }
 }
 

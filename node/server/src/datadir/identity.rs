@@ -125,10 +125,10 @@ impl DirectoryIdentity {
         self.advice.exit(rejection, admission.is_disposable().then_some(&self.created))
     }
 
-    /// Records that the Raft log contradicts that of `leader`, and stops the member.
-    pub(crate) fn exit_diverged(&self, leader: NodeId) -> ! {
+    /// Records that the history contradicts that of the quorum of `peer`, and stops the member.
+    pub(crate) fn exit_diverged(&self, peer: NodeId) -> ! {
         let state = self.with(|admission| {
-            admission.on_divergence(leader);
+            admission.on_divergence(peer);
             admission.state()
         });
         let AdmissionState::Rejected(rejection) = state else { unreachable!("it was rejected") };

@@ -102,10 +102,10 @@ impl Advice {
                  exists and is not already in use. {replace}"
             ),
             RejectReason::Copy if rejection.has_diverged() => format!(
-                "the Raft log in {root} contradicts that of the leader {by}, as after data \
-                 directories are restored from disk snapshots; its data is unchanged. First save \
-                 the writes that only this member may have: `quorate utl snapshot save {} FILE`. \
-                 {replace}",
+                "the history in {root} contradicts that of member {by} and its quorum, as after \
+                 data directories are restored from disk snapshots; its data is unchanged. First \
+                 save the writes that only this member may have: `quorate utl snapshot save {} \
+                 FILE`. {replace}",
                 self.directories()
             ),
             RejectReason::Copy => format!(

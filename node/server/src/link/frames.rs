@@ -10,6 +10,7 @@
 //!   | length + control and bulk bit  | 2: request | ID: u64 |
 //!   | length + control and bulk bit  | 3: acknowledgment | ID: u64 | microseconds: u64 |
 //!   | length + control and bulk bit  | 4 | observation |
+//!   | length + control and bulk bit  | 5 | message of the state check, since protocol 7 |
 //! ```
 //! Two CRC-32C words follow every length: that of the content, and that of the header's first two
 //! words.
@@ -29,6 +30,7 @@ use quorate_core::link::bulk::{
     Ack, BulkFrame, FRAGMENT_OVERHEAD, Fragment, MAX_MESSAGE_BYTES as MAX_ENVELOPE, Position,
 };
 use quorate_core::link::{Beat, MAX_CONNECTIONS};
+use quorate_core::maintenance::StateMessage;
 use quorate_core::member::DiskReport;
 use quorate_core::raft::{self, Envelope};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
@@ -44,7 +46,7 @@ const IS_CONTROL: u32 = 1 << 31;
 const IS_CLOSE: u32 = 1 << 30;
 /// Marks a control frame as a probe or disk report.
 const IS_PROBE: u32 = 1 << 29;
-/// Marks a control frame as a fragment, an acknowledgment, a request for one or an observation.
+/// Marks a control frame whose first byte says what it is, such as a fragment.
 const IS_BULK: u32 = 1 << 28;
 /// The size of a probe: its kind and a timestamp.
 const PROBE_LEN: usize = 1 + NUMBER;
@@ -111,6 +113,11 @@ pub(crate) fn disk_report(report: DiskReport) -> Vec<u8> {
 pub(crate) fn observation(observation: &Observation) -> Option<Vec<u8>> {
     (observation.encoded_len() <= MAX_OBSERVATION)
         .then(|| frame(IS_CONTROL | IS_BULK, &[&[4][..], &observation.encode_to_vec()].concat()))
+}
+
+/// Encodes a message of the state check.
+pub(crate) fn state_message(message: StateMessage) -> Vec<u8> {
+    frame(IS_CONTROL | IS_BULK, &[&[5][..], &message.encode()].concat())
 }
 
 /// Encodes the reason for closing a connection.
@@ -209,6 +216,7 @@ pub(crate) enum Frame<'a> {
     /// The state of the peer's disks.
     DiskReport(DiskReport),
     Observation(Box<Observation>),
+    State(StateMessage),
     /// Why the peer is closing the connection.
     Close(String),
 }
@@ -287,6 +295,9 @@ fn read_bulk(content: &[u8]) -> Option<Frame<'_>> {
     let (tag, rest) = content.split_first()?;
     if *tag == 4 && rest.len() <= MAX_OBSERVATION {
         return Box::decode(rest).ok().map(Frame::Observation);
+    }
+    if *tag == 5 {
+        return StateMessage::decode(rest).map(Frame::State);
     }
     let (number, rest) = rest.split_first_chunk()?;
     let number = u64::from_be_bytes(*number);

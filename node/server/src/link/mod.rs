@@ -20,6 +20,7 @@ use std::time::Instant;
 use quorate_core::api::diagnosispb::Observation;
 use quorate_core::diagnosis::Observer;
 use quorate_core::link::bulk::{Ack, ChannelStatus, Fragment, Oversized, Uplink};
+use quorate_core::maintenance::StateMessage;
 use quorate_core::member::DiskReport;
 use quorate_core::raft::Envelope;
 use quorate_core::types::NodeId;
@@ -28,6 +29,9 @@ pub use self::dialer::Dialer;
 use self::outbound::Outbound;
 pub(crate) use self::outbound::Route;
 use crate::metrics::peers::PeerMetrics;
+
+/// The first peer protocol with the messages of the state check.
+const STATE_CHECK_PROTOCOL: u64 = 7;
 
 /// The links by member.
 type Links = BTreeMap<NodeId, Arc<Link>>;
@@ -169,6 +173,15 @@ impl Link {
             && let Some(frame) = frames::observation(observation)
         {
             let _ = route.writer.send(frame);
+        }
+    }
+
+    /// Like [`Self::send_disk_report`]. A peer with an older protocol would close the connection.
+    pub(crate) fn send_state_message(&self, message: StateMessage) {
+        if let Some(route) = self.lock().control_route(self.created.elapsed())
+            && route.protocol >= STATE_CHECK_PROTOCOL
+        {
+            let _ = route.writer.send(frames::state_message(message));
         }
     }
 

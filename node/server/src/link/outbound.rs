@@ -22,6 +22,8 @@ pub(crate) struct Route {
     pub writer: Arc<Writer>,
     /// Identifies the process at the other end.
     pub process: u64,
+    /// The peer protocol of the connection.
+    pub protocol: u64,
 }
 
 /// The active connection, and the channel that outlives it.

@@ -14,6 +14,7 @@ mod loads;
 mod names;
 pub(crate) mod queues;
 mod releases;
+mod state_check;
 mod store_mut;
 mod streams;
 pub(crate) mod threads;
@@ -43,6 +44,7 @@ use self::names::MemberNames;
 use self::queues::inbox::{Inbox, Sleeper};
 use self::queues::waiters::{PendingRequest, RunContext, Waiters};
 use self::releases::KnownReleases;
+use self::state_check::SharedStateCheck;
 use self::threads::backup::Backup;
 use self::threads::consensus::{self, Driver, DueRound};
 use self::threads::hub::Watchers;
@@ -105,6 +107,7 @@ pub(crate) struct Member {
     /// The rules for membership changes.
     pub member_changes: MembershipRules,
     pub corruption_checks: CorruptionCheckConfig,
+    pub state_check: SharedStateCheck,
     /// The progress of an incoming snapshot.
     pub snapshot_progress: SnapshotProgress,
     /// Notified when the membership changes.
@@ -187,6 +190,7 @@ impl Member {
             log_requests: flags.log_requests,
             member_changes: flags.member_changes,
             corruption_checks: flags.compared,
+            state_check: SharedStateCheck::new(flags.compared.state_hashes),
             snapshot_progress: SnapshotProgress::new(lacks_store),
             members_changed: Notify::new(),
             is_learner,

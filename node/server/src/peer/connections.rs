@@ -294,7 +294,7 @@ impl PeerConnections {
             tcp::limit_unsent_data(socket);
         }
         let (read, writer, mut sink) = split(stream);
-        let route = Route { writer: Arc::new(writer), process: process.token };
+        let route = Route { writer: Arc::new(writer), process: process.token, protocol };
         let has_received = {
             let mut state = self.lock();
             // The state machine may have closed it meanwhile.

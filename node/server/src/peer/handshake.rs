@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   GET /quorate/peer HTTP/1.1          HTTP/1.1 101 Switching Protocols
-//!   upgrade: quorate-peer          -->  quorate-versions: 6-6
+//!   upgrade: quorate-peer          -->  quorate-versions: 6-7
 //!   quorate-cluster: 7c21..             then envelopes
 //!   quorate-from: ..
 //!   quorate-to: ..                      or any other status, with the reason as its body
 //!   quorate-protocol: 6
-//!   quorate-versions: 6-6
+//!   quorate-versions: 6-7
 //! ```
 //!
 //! `quorate-versions` lists the supported range, and the newest common version is used. Releases
@@ -37,7 +37,7 @@ pub(crate) const PATH: &str = "/quorate/peer";
 
 /// The versions that this release supports. A version covers the handshake, the frames and the
 /// envelopes.
-const SUPPORTED: RangeInclusive<u64> = 6..=6;
+const SUPPORTED: RangeInclusive<u64> = 6..=7;
 /// The name of the protocol.
 const NAME: HeaderValue = HeaderValue::from_static("quorate-peer");
 
@@ -308,7 +308,7 @@ mod tests {
             assert_eq!(receive(&headers).unwrap().protocol, expected, "{theirs}");
         }
         headers.insert(VERSIONS, HeaderValue::from_static("a-b"));
-        assert!(receive(&headers).unwrap_err().text.ends_with("protocol 6, not 10 to 11"));
+        assert!(receive(&headers).unwrap_err().text.ends_with("protocol 6 to 7, not 10 to 11"));
 
         let mut response = HeaderMap::new();
         accept(&mut response);

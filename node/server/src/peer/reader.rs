@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(), Disconnect> {
         let (own, peer, mut is_first) = (self.member.identity.member, self.link.peer, true);
         let (sent, metrics) = (&self.link.metrics.sent, &self.link.metrics.received);
-        let Route { writer, process } = self.connection;
+        let Route { writer, process, .. } = self.connection;
         let mut envelopes = Vec::new();
         // Some bytes may have arrived with the handshake.
         let mut received = self.frames.rest().len();
@@ -130,6 +130,7 @@ impl<'a> Reader<'a> {
                     }
                     Frame::DiskReport(report) => self.member.peer_disks.insert(peer, report),
                     Frame::Observation(observation) => self.member.view.receive(peer, *observation),
+                    Frame::State(message) => self.member.state_check.receive(peer, message),
                     Frame::Close(reason) => return Err(Disconnect::Closed(reason)),
                 }
                 Ok::<_, Disconnect>(())

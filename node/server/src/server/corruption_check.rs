@@ -50,6 +50,22 @@ pub(crate) async fn compare_members(
     }
 }
 
+/// Raises a CORRUPT alarm for each voter that the state check finds in a conflict without a quorum.
+pub(crate) async fn raise_state_alarms(member: Arc<Member>) {
+    let mut conflicting = member.state_check.conflicting.subscribe();
+    while conflicting.changed().await.is_ok() {
+        let voters = conflicting.borrow_and_update().clone();
+        for voter in voters {
+            if member.store().is_corrupt(voter) {
+                continue;
+            }
+            let name = member.names.get(voter);
+            tracing::error!(member = %voter, name, "state hashes differ, and none has a quorum");
+            raise_alarm(&member, voter).await;
+        }
+    }
+}
+
 /// Runs the initial corruption check before this member participates. Stops the member if its
 /// keyspace differs.
 pub(crate) async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {

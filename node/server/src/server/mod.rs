@@ -27,7 +27,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use self::compaction::compact_history;
-use self::corruption_check::{compare_at_start, compare_members};
+use self::corruption_check::{compare_at_start, compare_members, raise_state_alarms};
 use self::start_timeout::StartTimeout;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::supervisor::{Phase, Supervisor, critical};
@@ -171,6 +171,7 @@ fn serve(
             let (member, peers) = (Arc::clone(&member), Arc::clone(&peers));
             tokio::spawn(critical(compare_members(member, peers, config.compared.while_leading)));
         }
+        tokio::spawn(critical(raise_state_alarms(Arc::clone(&member))));
         tokio::spawn(critical(v2::expire_keys(Arc::clone(&member))));
         tokio::spawn(critical(wake_hub_for_leader(Arc::clone(&member))));
         let tls = [security.clients.clone(), security.members.clone()];

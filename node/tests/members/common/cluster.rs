@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Client, SOON, Server};
+use super::{Client, SOON, Server, wait};
 
 /// Starts all members, then waits until each of them serves.
 pub(crate) fn start_all(members: &mut [Server]) {
@@ -67,6 +67,19 @@ pub(crate) async fn assert_equal(members: &[Server]) {
         let other = client.all().await;
         assert!(first == other, "{} and {} pairs", first.kvs.len(), other.kvs.len());
     }
+}
+
+/// Waits until a leader's last comparison has found the same state hash on all running `members`.
+pub(crate) fn assert_equal_state_hashes(members: &[Server]) {
+    let expected = format!(" members={}", members.len());
+    let has_compared_all = |member: &Server| {
+        let log = member.log();
+        // Earlier processes may have compared other members.
+        let (_, process) = log.rsplit_once("ready to serve client requests").unwrap();
+        let last = process.lines().rfind(|line| line.contains("with the leader's state hash"));
+        last.is_some_and(|line| line.ends_with(&expected))
+    };
+    wait("equal state hashes", || members.iter().any(has_compared_all).then_some(()));
 }
 
 /// Retries a put until it succeeds, as a script would during an election.

@@ -221,7 +221,7 @@ impl Network {
         self.connections.free_closed(&used);
     }
 
-    /// When a disk report arrives, unless it is lost. It does not delay other messages.
+    /// When a disk report or a state hash arrives, unless it is lost. It does not delay other messages.
     pub(crate) fn report_arrival(&self, now: Micros, from: usize, to: usize) -> Option<Micros> {
         let rng = self.rng.named("disk report").of(self.link(from, to) as u64).of(now);
         let Disturbance { lost, delay, overtaken_for, .. } = self.disturbance(rng, from, to);

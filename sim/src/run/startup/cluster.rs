@@ -179,10 +179,17 @@ impl Cluster {
         let machine = &mut self.machines[at];
         let Process::Running(member) = &mut machine.process else { return };
         member.tick(&mut machine.data);
+        let (own, state_messages) = (member.identity.member, mem::take(&mut member.state_outbox));
         for envelope in mem::take(&mut member.outbox) {
             let to = connections::route(self, at, envelope.to);
             if let Some(member) = to.and_then(|to| self.machines[to].member_mut()) {
                 member.inbox.push(Input::Receive(envelope));
+            }
+        }
+        for (peer, message) in state_messages {
+            let to = connections::route(self, at, peer);
+            if let Some(member) = to.and_then(|to| self.machines[to].member_mut()) {
+                member.state_check.receive(own, message);
             }
         }
         self.persist(at);

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::{Member as MemberInfo, PutRequest};
-use quorate_core::api::wire::Publish;
+use prost::Message as _;
+use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmType, Member as MemberInfo, PutRequest};
 use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{Command, Publish};
 use quorate_core::link::TimeoutScale;
 use quorate_core::link::{ConnectionId, Link};
+use quorate_core::maintenance::{StateCheck, StateCheckOutput, StateMessage};
 use quorate_core::member::{Config, Consensus, Input, Round};
-use quorate_core::raft::Envelope;
+use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::{self, RequestLimits, RequestOutcome};
 use quorate_core::snap::{SnapshotFiles, SnapshotSpace, SnapshotTask};
 use quorate_core::snapshotter::Snapshotter;
@@ -37,6 +40,10 @@ pub(super) struct Member {
     pub peers: BTreeMap<NodeId, Peer>,
     pub inbox: Vec<Input>,
     pub outbox: Vec<Envelope>,
+    pub state_check: StateCheck,
+    pub state_outbox: Vec<(NodeId, StateMessage)>,
+    /// Whether it skips the next put, as if another history had an entry with the same ID.
+    pub will_diverge: bool,
     /// The keys whose puts were acknowledged since the cluster last took them.
     pub acknowledged: Vec<Bytes>,
     wal: Wal,
@@ -88,6 +95,9 @@ impl Member {
             peers: BTreeMap::new(),
             inbox: Vec::new(),
             outbox: Vec::new(),
+            state_check: StateCheck::default(),
+            state_outbox: Vec::new(),
+            will_diverge: false,
             acknowledged: Vec::new(),
             wal: started.wal.wal,
             image: Image::new(FULL_BATCH_BYTES),
@@ -145,6 +155,28 @@ impl Member {
             self.execute(round, data);
         }
         self.admission.set_standing(self.consensus.standing());
+        self.check_state();
+    }
+
+    fn check_state(&mut self) {
+        let node = self.consensus.raft_node();
+        let store = self.state_check.needs_store(node).then_some(&self.store);
+        for output in self.state_check.tick(Ticks(1), node, store) {
+            match output {
+                StateCheckOutput::Send(peer, message) => self.state_outbox.push((peer, message)),
+                StateCheckOutput::Compared(_) => {}
+                StateCheckOutput::Diverged { peer, .. } => self.admission.on_divergence(peer),
+                StateCheckOutput::NoQuorum(voters) => {
+                    for voter in voters {
+                        self.propose(Action::Alarm(AlarmRequest {
+                            action: AlarmAction::Activate.into(),
+                            member_id: voter.0,
+                            alarm: AlarmType::Corrupt.into(),
+                        }));
+                    }
+                }
+            }
+        }
     }
 
     fn send_requests(&mut self) {
@@ -158,7 +190,7 @@ impl Member {
         self.puts.insert(put, key);
     }
 
-    fn execute(&mut self, round: Round, data: &mut DataDirectory) {
+    fn execute(&mut self, mut round: Round, data: &mut DataDirectory) {
         self.outbox.extend(round.sends);
         if !round.writes.is_empty() {
             let mut ops = Vec::new();
@@ -175,6 +207,12 @@ impl Member {
             self.image.clear();
             data.execute(Operation::InstallSnapshot(self.identity.cluster, snapshot));
             self.inbox.extend([applied, Input::Installed(snapshot)]);
+        }
+        if self.will_diverge
+            && let Some(entry) = round.apply.iter_mut().find(|entry| is_put(entry))
+        {
+            entry.command = Bytes::new();
+            self.will_diverge = false;
         }
         if !round.apply.is_empty() {
             let effects = self.store.apply(&round.apply);
@@ -228,4 +266,8 @@ impl Member {
             self.processes.remove(peer);
         }
     }
+}
+
+fn is_put(entry: &Entry) -> bool {
+    Command::decode(entry.command.clone()).is_ok_and(|it| matches!(it.action, Some(Action::Put(_))))
 }

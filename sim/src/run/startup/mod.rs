@@ -10,6 +10,7 @@
 //!
 //! - A stale member beside reachable peers acknowledges no write, exits, and stays rejected.
 //! - A second process with the ID of a running member leaves that member able to restart.
+//! - A member whose history differs from a quorum's exits. Without a quorum, CORRUPT is raised.
 //! - No other member exits or fails to start, wherever its startup was interrupted.
 //! - After each step or group of overlapping steps, exactly the expected members serve, and each
 //!   has all acknowledged writes.
@@ -25,6 +26,7 @@ mod live_copies;
 mod lost_backend;
 mod machine;
 mod member;
+mod mistakes;
 mod operator;
 mod plan;
 mod settling;

@@ -7,6 +7,7 @@ use std::mem;
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::api::wire::member_change::Change;
+use quorate_core::quorum::majority;
 use quorate_core::random::Random;
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
@@ -17,6 +18,7 @@ use super::copies::{RunningCopies, join_beside_copy};
 use super::lost_backend::LostBackend;
 use super::machine::{Flags, Process, Role, listed};
 use super::member::{BACKEND_LAG, Member};
+use super::mistakes;
 use super::plan::{Action, MACHINES, StartupPlan, Step};
 use super::settling::{Pending, contains};
 use super::stale::{StaleStart, check_stays_rejected};
@@ -130,6 +132,7 @@ impl Operator {
                 self.lost_backend = Some(LostBackend::inject(&mut self.cluster, at, peers));
                 self.settle(None)
             }
+            (Action::Diverge, _) => self.diverge(at),
             (Action::Force, _) => self.force(at, step.partitioned),
             (Action::Copy, _) => {
                 self.copies.insert(at, self.copy(at));
@@ -180,13 +183,12 @@ impl Operator {
         })
     }
 
-    /// The remedy that the server prints for a backend that no peer can replace: stop all members,
-    /// restore a recent backup on one, and add the others with empty directories.
-    fn restore_and_regrow(&mut self) -> Check {
+    /// The remedy for data that no quorum can replace: stop all members, restore a recent backup on
+    /// one, and add the others with empty directories.
+    fn restore_and_regrow(&mut self, reason: &str) -> Check {
         let first = *self.voters().next().expect("the last voter is never removed").0;
         let n = first + 1;
-        self.cluster
-            .log(format_args!("no peer can replace the backend; restoring a backup on n{n}"));
+        self.cluster.log(format_args!("{reason}; restoring a backup on n{n}"));
         self.cluster.machines.iter_mut().for_each(|machine| machine.process = Process::Down);
         let mut others = mem::take(&mut self.members).into_iter().filter(|(at, _)| *at != first);
         let backup = self.recent_backup.take().expect("a backup precedes the loss");
@@ -300,6 +302,17 @@ impl Operator {
         others.into_iter().try_for_each(|other| self.restart_removed(other))
     }
 
+    /// In the end the member is a voter, whichever remedy applies.
+    fn diverge(&mut self, at: usize) -> Check {
+        let (backup, others_have_quorum) = (self.back_up(at), self.others_have_quorum(at));
+        mistakes::diverge(&mut self.cluster, at, others_have_quorum)?;
+        if others_have_quorum {
+            return self.remove(at, true);
+        }
+        self.recent_backup = Some(backup);
+        self.restore_and_regrow("no hash has a quorum")
+    }
+
     fn copy(&self, at: usize) -> DirectoryCopy {
         let Member { identity, boot, .. } = *self.member(at);
         let (data, generation) = (self.cluster.machines[at].data.clone(), self.generation);
@@ -386,7 +399,7 @@ impl Operator {
             let is_stuck = settled.as_ref().is_err_and(|it| it.invariant == Invariant::Liveness);
             if is_stuck && !lost.has_source(&self.cluster) {
                 lost.check_unchanged(&self.cluster)?;
-                return self.restore_and_regrow();
+                return self.restore_and_regrow("no peer can replace the backend");
             }
             lost.reset_flags(&mut self.cluster);
         }
@@ -423,6 +436,10 @@ impl Operator {
 
     fn voters(&self) -> impl Iterator<Item = (&usize, &MemberInfo)> {
         self.members.iter().filter(|(_, member)| !member.is_learner)
+    }
+
+    fn others_have_quorum(&self, at: usize) -> bool {
+        self.other_voters(at) >= majority(self.voters().count())
     }
 
     fn other_voters(&self, at: usize) -> usize {

@@ -57,6 +57,8 @@ words! {
         LoseAnyBackend = "lose-any-backend",
         /// Adds it as a voter. A copy of a member reaches it before the original does.
         AddBesideCopy = "add-beside-copy",
+        /// Makes it apply one entry differently, as if its log were from another history.
+        Diverge = "diverge",
     }
 }
 
@@ -97,7 +99,7 @@ impl Action {
     /// Whether only plans with overlapping steps draw it. Its lines are validated strictly, because
     /// no earlier release has accepted them.
     pub(super) fn is_extension(self) -> bool {
-        matches!(self, Self::LoseAnyBackend | Self::AddBesideCopy)
+        matches!(self, Self::LoseAnyBackend | Self::AddBesideCopy | Self::Diverge)
     }
 
     pub(super) fn is_restart(self) -> bool {

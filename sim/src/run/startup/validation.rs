@@ -83,7 +83,9 @@ impl Outline {
             Action::AddLearner | Action::AddBesideCopy if is_member => "is already a member",
             Action::Add | Action::AddLearner | Action::AddBesideCopy => return None,
             _ if !is_member => "is not a member",
-            Action::Remove | Action::Replace if is_sole_voter => "is the sole voter",
+            Action::Remove | Action::Replace | Action::Diverge if is_sole_voter => {
+                "is the sole voter"
+            }
             Action::LoseBackend if is_sole_voter => "is the sole voter; use `lose-any-backend`",
             Action::OldDisk | Action::RunOldCopy if !self.copied.contains(&machine) => {
                 "has no earlier `copy`"
@@ -103,7 +105,7 @@ impl Outline {
     pub(crate) fn apply(&mut self, step: Step) {
         let at = step.machine;
         match step.action {
-            Action::Add | Action::AddBesideCopy | Action::Replace => {
+            Action::Add | Action::AddBesideCopy | Action::Replace | Action::Diverge => {
                 self.learners.remove(&at);
                 self.voters.insert(at);
             }

@@ -1,5 +1,6 @@
+use quorate_core::maintenance::StateHash;
 use quorate_core::raft::{self, Custom, Message};
-use quorate_core::types::{NodeId, Term};
+use quorate_core::types::{Index, NodeId, Term};
 
 use super::*;
 
@@ -128,6 +129,7 @@ async fn large_buffer_is_freed_when_empty() {
 fn checksummed_frames() -> Vec<(Vec<u8>, String)> {
     let beat = Beat { name: 1, heard: vec![2] };
     let report = DiskReport::decode(&[1; DiskReport::BYTES]);
+    let hash = StateMessage::Response(StateHash { index: Index(6), hash: u64::MAX });
     let start = Position { message: 1 << 40, offset: 70_000 };
     let bulk = |frame| {
         let mut bytes = Vec::new();
@@ -139,6 +141,7 @@ fn checksummed_frames() -> Vec<(Vec<u8>, String)> {
         (keepalive(&beat), Frame::Keepalive(beat)),
         (probe(Probe::Pong(3)), Frame::Probe(Probe::Pong(3))),
         (disk_report(report), Frame::DiskReport(report)),
+        (state_message(hash), Frame::State(hash)),
         (close("enough"), Frame::Close("enough".to_owned())),
         (ack(Ack { id: 4, micros: 9 }), Frame::Ack(Ack { id: 4, micros: 9 })),
         bulk(BulkFrame::AckRequest(5)),

@@ -231,6 +231,7 @@ impl Driver {
         self.dispatch(member, round, context);
         if let Some(ticks) = elapsed {
             *member.status.standing() = self.consensus.standing();
+            member.state_check.tick(member, self.consensus.raft_node(), &self.peers, ticks);
             self.observe(member, ticks);
         }
         state

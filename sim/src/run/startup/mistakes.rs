@@ -1,0 +1,57 @@
+//! Accidents and mistakes that would lose writes or give wrong results, unless a member stops them.
+//!
+//! Each function causes one in a settled cluster, and checks the members' reaction.
+
+use super::cluster::{Check, Cluster};
+use super::machine::{Process, Role};
+use super::stale::check_stays_rejected;
+use crate::base::violation::{Invariant, Violation};
+
+/// Ticks in which the members must have reacted: ten election timeouts.
+const REACTION: u64 = 200;
+
+/// Lets the member at `at` diverge. It must exit if the others have a quorum without it, and
+/// otherwise get a CORRUPT alarm.
+pub(super) fn diverge(cluster: &mut Cluster, at: usize, others_have_quorum: bool) -> Check {
+    let machine = &mut cluster.machines[at];
+    machine.role = Role::Outsider;
+    machine.member_mut().expect("all members run between two steps").will_diverge = true;
+    cluster.pass(REACTION)?;
+    if others_have_quorum {
+        check_no_alarm(cluster)?;
+        return check_diverged(cluster, at, "a member that differs from a quorum");
+    }
+    let machine = &cluster.machines[at];
+    if machine.member().is_some_and(|it| it.store.is_corrupt(it.identity.member)) {
+        return Ok(());
+    }
+    let what = format!(
+        "voters differ, and no hash has a quorum: n{} {}; expected it to run with a CORRUPT alarm",
+        at + 1,
+        machine.process
+    );
+    Violation::of(Invariant::Durability, what)
+}
+
+fn check_no_alarm(cluster: &Cluster) -> Check {
+    let mut members = cluster.machines.iter().filter_map(|machine| machine.member());
+    if members.all(|member| member.store.alarms(0).is_empty()) {
+        return Ok(());
+    }
+    let what = "a quorum with equal hashes must keep serving: it has an alarm; expected none";
+    Violation::of(Invariant::Liveness, what.to_owned())
+}
+
+/// Checks that the member at `at` has recorded a divergence, and exited.
+fn check_diverged(cluster: &mut Cluster, at: usize, subject: &str) -> Check {
+    let process = &cluster.machines[at].process;
+    if !matches!(process, Process::Rejected(rejection) if rejection.has_diverged()) {
+        let what = format!(
+            "split brain: {subject} must exit, but n{} {process}; expected it to record that it \
+             has diverged",
+            at + 1
+        );
+        return Violation::of(Invariant::ElectionSafety, what);
+    }
+    check_stays_rejected(cluster, at)
+}
