@@ -6,6 +6,8 @@ use crate::types::{Index, LeaseCounts, LogId, NodeId, Term};
 /// The state that invariants and metrics read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct View {
+    /// The member's own ID.
+    pub id: NodeId,
     /// The term.
     pub term: Term,
     /// The vote in that term.
@@ -41,6 +43,7 @@ impl View {
     pub fn of(node: &Node) -> Self {
         let log = node.log();
         Self {
+            id: node.id(),
             term: node.current_term(),
             vote: node.voted_for(),
             role: node.role(),

@@ -92,6 +92,35 @@ impl ReadOp {
         }
     }
 
+    /// Whether it returns keys or leases, which a corrupt member must not serve (MA-3). The other
+    /// reads are needed to inspect and repair the cluster, or to keep leases alive.
+    pub(crate) fn returns_data(&self) -> bool {
+        match self {
+            Self::Range(..)
+            | Self::Stream(..)
+            | Self::Txn(..)
+            | Self::TimeToLive(..)
+            | Self::Leases
+            | Self::V2Key(_)
+            | Self::V2Event(_) => true,
+            Self::Hash(_)
+            | Self::HashKv(..)
+            | Self::Renewal(_)
+            | Self::Members
+            | Self::Status
+            | Self::Alarms(_)
+            | Self::Downgrade(_)
+            | Self::Password(_)
+            | Self::AuthStatus
+            | Self::Users
+            | Self::User(_)
+            | Self::Roles
+            | Self::Role(_)
+            | Self::Caller
+            | Self::Permit(_) => false,
+        }
+    }
+
     /// Whether the client has received nothing yet.
     pub(crate) fn can_restart(&self) -> bool {
         !matches!(self, Self::Stream(_, Some(cursor)) if cursor.has_sent())

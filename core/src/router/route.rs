@@ -268,6 +268,12 @@ impl Route {
         if let Stage::Propose(proposal) = &mut self.stage {
             proposal.measure(store);
         } else if let Stage::Read(read) = &mut self.stage {
+            // A liveness probe must not kill the member, which may have the only copy of a write.
+            let is_client = !self.access.is_system();
+            let is_corrupt = || store.corrupt_members().any(|member| member == view().id);
+            if is_client && read.returns_data() && is_corrupt() {
+                return Err(RequestError::Corrupt);
+            }
             let can_restart = read.can_restart();
             let next =
                 read.step(store, self.access.subject(), view, limits.page, &mut self.values)?;

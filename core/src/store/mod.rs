@@ -228,10 +228,15 @@ impl Store {
         self.cluster.has_removed(member)
     }
 
+    /// Returns the members that a CORRUPT alarm names.
+    pub fn corrupt_members(&self) -> impl Iterator<Item = NodeId> {
+        self.alarms(AlarmType::Corrupt.into()).into_iter().map(|alarm| NodeId(alarm.member_id))
+    }
+
     /// Whether a CORRUPT alarm names a member.
     #[must_use]
     pub fn is_corrupt(&self, member: NodeId) -> bool {
-        self.alarms.contains(alarms::Alarm { member, kind: AlarmType::Corrupt.into() })
+        self.corrupt_members().any(|other| other == member)
     }
 
     /// Whether a member is a learner.

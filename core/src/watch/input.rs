@@ -10,7 +10,7 @@ use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::api::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use crate::api::{Subject, Unavailable};
 use crate::store::{Auth, Store, Written};
-use crate::types::{Term, Ticks};
+use crate::types::{NodeId, Term, Ticks};
 
 /// Identifies a watch stream. The driver never reuses an ID within one process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -41,6 +41,8 @@ pub enum WatchInput {
         revision: i64,
         /// The compact revision, or 0. It may exceed the published revision.
         compacted: i64,
+        /// The members that a CORRUPT alarm names. They accept no new watchers (MA-3).
+        corrupt: Vec<NodeId>,
     },
     /// The auth state as of the last applied entry or later. It must precede new watchers and any
     /// change applied after it.
@@ -164,7 +166,11 @@ impl WatchInput {
     /// Builds [`Self::Now`], which must precede new watchers.
     #[must_use]
     pub fn now(store: &Store) -> Self {
-        Self::Now { revision: store.revision(), compacted: store.compact_revision() }
+        Self::Now {
+            revision: store.revision(),
+            compacted: store.compact_revision(),
+            corrupt: store.corrupt_members().collect(),
+        }
     }
 }
 
@@ -212,7 +218,7 @@ impl fmt::Display for WatchInput {
             }
             Self::Auth(auth) => write!(f, "auth revision {}", auth.revision()),
             Self::Close(stream) => write!(f, "close {stream}"),
-            Self::Now { revision, compacted } => {
+            Self::Now { revision, compacted, .. } => {
                 write!(f, "now revision {revision}")?;
                 write_compacted(f, *compacted)
             }

@@ -75,7 +75,7 @@ pub(crate) use self::ids::Ids;
 use self::index::Index;
 use self::stream::Stream;
 use crate::api::etcdserverpb::WatchResponse;
-use crate::api::{Header, Subject};
+use crate::api::{Header, RequestError, Subject};
 use crate::random::Random;
 use crate::store::{Auth, OmittedPrevious};
 use crate::types::{ClusterId, NodeId, Term, Ticks};
@@ -131,6 +131,8 @@ pub struct Hub {
     compacted: i64,
     /// The revision of the last [`WatchInput::Now`], which was at least `published` at that time.
     store_revision: i64,
+    /// Whether a CORRUPT alarm named this member at that time.
+    is_corrupt: bool,
     clock: Ticks,
     /// Set at shutdown, after which new streams are closed immediately.
     stopped: bool,
@@ -185,6 +187,7 @@ impl Hub {
             store_revision: revision,
             clock: Ticks::default(),
             stopped: false,
+            is_corrupt: false,
             auth: None,
             leaderless_since: Some(Ticks::default()),
             random: Random::new(settings.seed),
@@ -215,7 +218,8 @@ impl Hub {
             }
             WatchInput::Auth(auth) => self.update_auth(auth),
             WatchInput::Close(stream) => self.close(stream),
-            WatchInput::Now { revision, compacted } => {
+            WatchInput::Now { revision, compacted, corrupt } => {
+                self.is_corrupt = corrupt.contains(&self.settings.member);
                 self.update_store_revision(revision, compacted);
             }
             WatchInput::Create(stream, _) | WatchInput::Cancel(stream, _)
@@ -324,6 +328,9 @@ impl Hub {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let auth = self.auth.as_deref();
         let request = request.and_then(|request| {
+            if self.is_corrupt {
+                return Err(WatchRejection::Denied(RequestError::Corrupt));
+            }
             let range = request.keys.range();
             let permitted = auth.map_or(Ok(()), |auth| auth.permit_watch(&stream.subject, range));
             permitted.map(|()| request).map_err(WatchRejection::Denied)

@@ -58,7 +58,7 @@ pub enum WatchRejection {
     NegativeStart,
     /// The stream has a watcher with this ID (WA-3).
     DuplicateId,
-    /// The client is not authenticated, or lacks permission to read the keys.
+    /// The client is not authenticated or lacks permission to read the keys, or this member is corrupt.
     Denied(RequestError),
 }
 
@@ -130,6 +130,9 @@ impl WatchRejection {
             }
             Self::Denied(RequestError::OldToken) => {
                 "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old"
+            }
+            Self::Denied(RequestError::Corrupt) => {
+                "rpc error: code = DataLoss desc = etcdserver: corrupt cluster"
             }
             Self::Denied(_) => {
                 "rpc error: code = PermissionDenied desc = etcdserver: permission denied"

@@ -382,6 +382,7 @@ fn large(bytes: usize) -> Request {
 #[test]
 fn a_caught_up_sole_voter_reads_without_read_index() {
     let sole_voter = View {
+        id: NodeId(1),
         term: Term(1),
         vote: None,
         role: RoleKind::Leader,

@@ -78,6 +78,12 @@ fn periodic_check_raises_an_alarm_for_the_diverged_member() {
     assert_eq!(list.trim(), format!("memberID:{id} alarm:CORRUPT"));
     let (code, error) = ctl(&members, "put k more");
     assert!(code == Some(1) && error.contains("corrupt cluster"), "{error}");
+    assert_eq!(ctl(&members[..1], "get k --print-value-only"), (Some(0), "ours\n".to_owned()));
+    for read in ["get k", "get k --consistency=s", "watch k --rev=2", "lease list"] {
+        let (code, error) = ctl(&members[2..], read);
+        assert!(code != Some(0) && error.contains("corrupt cluster"), "{read}: {error}");
+    }
+    assert_eq!(members[2].get("/livez").0, 200);
 }
 
 #[test]

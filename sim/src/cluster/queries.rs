@@ -1,6 +1,7 @@
 //! Read-only queries about the cluster as a whole.
 
 use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::etcdserverpb::{AlarmMember, AlarmType};
 use quorate_core::api::{Credentials, Login};
 use quorate_core::raft::RoleKind;
 use quorate_core::store::Store;
@@ -55,6 +56,12 @@ impl Cluster {
     /// Whether a member is a learner, as far as it knows.
     pub(crate) fn is_learner(&self, member: usize) -> bool {
         self.hosts[member].store().is_some_and(|store| store.is_learner(id(member)))
+    }
+
+    /// Whether a member has applied a CORRUPT alarm that names it.
+    pub(crate) fn is_corrupt(&self, member: usize) -> bool {
+        let alarm = AlarmMember { member_id: id(member).0, alarm: AlarmType::Corrupt.into() };
+        self.hosts[member].store().is_some_and(|store| store.alarms(0).contains(&alarm))
     }
 
     /// Whether clients can use a member: it is in service, and the leader, if any, lists it as a

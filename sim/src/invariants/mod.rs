@@ -29,6 +29,7 @@ mod availability;
 mod bounded_queues;
 mod cluster_version;
 mod configuration;
+mod corrupt_reads;
 mod diagnosis;
 mod efficiency;
 mod election_timeout;
@@ -109,6 +110,7 @@ pub(crate) fn all(machines: usize) -> impl Checker + Send {
         .and(replies::Replies::default())
         .and(range_options::RangeOptions::default())
         .and(rejections::Rejections)
+        .and(corrupt_reads::CorruptReads)
         .and(quota::Quota)
         .and(pauses::Pauses::new(machines))
         .and(transfers::Transfers::new(machines))

@@ -100,7 +100,8 @@ impl Ledger {
 
 impl StoreAccess for Ledger {
     fn now(&self) -> [WatchInput; 2] {
-        let now = WatchInput::Now { revision: self.current(), compacted: self.mark };
+        let now =
+            WatchInput::Now { revision: self.current(), compacted: self.mark, corrupt: Vec::new() };
         [now, WatchInput::auth(&Store::new())]
     }
 

@@ -83,6 +83,7 @@ impl Permissions {
         };
         let user = Arc::from(plan::Name::Number(user).user());
         let expected = users.jwt_error(&Login { user, revision: Some(revision) });
+        let expected = expected.or(cluster.is_corrupt(member).then_some(RequestError::Corrupt));
         if result != expected {
             let what = format!(
                 "for a JWT of auth revision {revision}, {} returns the error {}",

@@ -77,6 +77,7 @@ fn bootstrap_entry() -> Entry {
 
 fn view(term: u64, role: RoleKind, commit: u64) -> View {
     View {
+        id: NodeId(1),
         term: Term(term),
         vote: None,
         role,

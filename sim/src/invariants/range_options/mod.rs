@@ -89,6 +89,9 @@ impl Checker for RangeOptions {
             Err(Failure::Refused(RequestError::FutureRevision)) if request.revision > 0 => {
                 return Ok(());
             }
+            Err(Failure::Refused(RequestError::Corrupt)) if cluster.is_corrupt(member) => {
+                return Ok(());
+            }
             Err(Failure::Refused(error)) => panic!("{request:?} is rejected: {error}"),
         };
         let at = if request.revision > 0 { request.revision } else { revision };

@@ -51,6 +51,7 @@ pub(crate) fn check(
         (Err(_), _) if read.interruption == Some(Interruption::Canceled) => None,
         (Err(Failure::Unavailable(_)), None) => None,
         (Err(Failure::Refused(RequestError::Compacted)), None) if is_compacted => None,
+        (Err(Failure::Refused(RequestError::Corrupt)), _) if cluster.is_corrupt(member) => None,
         (Err(reason), _) => Some(format!(
             "the error \"{reason}\" after {} bytes, with compact revision {compacted}; expected the \
              whole response",
