@@ -201,6 +201,8 @@ pub enum Unavailable {
     Learner,
     /// The response exceeds the memory available for responses. A write has taken effect.
     AnswerTooLarge,
+    /// This member's data or WAL directory was deleted or moved, so it would lose a write (BO-11).
+    DirectoryLost,
 }
 
 /// Any error returned to a client.
@@ -359,6 +361,11 @@ impl Unavailable {
                 "the response exceeds the free part of --response-memory-bytes: request fewer \
                  keys, or retry later; if the request was a write, it was applied",
             ),
+            Self::DirectoryLost => (
+                Code::FailedPrecondition,
+                "this member's data or WAL directory was deleted or moved: save its data with \
+                 `ctl snapshot save` before you stop it",
+            ),
         }
     }
 
@@ -373,7 +380,8 @@ impl Unavailable {
             | Self::BadTransferee
             | Self::Unhealthy
             | Self::UnknownRelease
-            | Self::Learner => true,
+            | Self::Learner
+            | Self::DirectoryLost => true,
             Self::Timeout
             | Self::TimeoutLeaderLost
             | Self::NoLeader

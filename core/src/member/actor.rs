@@ -15,7 +15,9 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::divergence::{Contradiction, DivergenceCheck};
-use super::{DiskMonitor, DiskOutput, DiskReport, Input, Member, Output};
+use super::{
+    DirectoryState, DiskMonitor, DiskOutput, DiskReport, Input, Member, Output, PathCheck,
+};
 use crate::link::bulk::ChannelStatus;
 use crate::member::View;
 use crate::quorum::Configuration;
@@ -35,6 +37,7 @@ pub struct Consensus {
     outputs: Vec<Output>,
     /// Withholds messages that contradict this member's log from Raft, which could panic.
     check: DivergenceCheck,
+    directory: DirectoryState,
 }
 
 /// The outputs of one drain of the consensus actor.
@@ -59,7 +62,7 @@ impl Consensus {
     #[must_use]
     pub fn new(member: Member) -> Self {
         let check = DivergenceCheck::new(member.raft_node(), member.boot);
-        Self { member, outputs: Vec::new(), check }
+        Self { member, outputs: Vec::new(), check, directory: DirectoryState::Present }
     }
 
     /// Returns why this member's log cannot follow the leader's. The driver must discard the round,
@@ -89,6 +92,9 @@ impl Consensus {
     /// Consumes all inputs, in order, and returns their outputs together.
     pub fn drain(&mut self, inputs: impl IntoIterator<Item = Input>) -> Round {
         for input in inputs {
+            if !self.directory.admits(&input, &mut self.member) {
+                continue;
+            }
             if matches!(input, Input::ChunkWritten { .. }) {
                 self.member.disks.on_chunk_written();
             }
@@ -138,6 +144,14 @@ impl Consensus {
         let Member { disks, raft, .. } = &mut self.member;
         disks.advance(elapsed);
         disks.decide(raft, space, in_use)
+    }
+
+    /// Reports the check of one of the member's directories. The driver checks each of them once a
+    /// second, off the write path.
+    #[must_use]
+    pub fn report_directory(&mut self, check: PathCheck) -> DirectoryState {
+        self.directory = self.directory.after(check, &mut self.member);
+        self.directory
     }
 
     /// Returns the report for `peer`.

@@ -10,6 +10,7 @@
 //! | `alerts`, `request_log`, `descriptors` | the packaged alert rules; `--log-requests`; running out of file descriptors |
 //! | `discovery` | bootstrapping a cluster by discovery |
 //! | `corruption_check`, `state_hashes` | members that differ are found, and healthy ones are not |
+//! | `lost_directories`, `split_brain` | deleted and stale directories, and flags that would split a cluster |
 //! | `peers` | the peer port and its connections |
 //! | `membership`, `replacing` | adding, promoting, replacing and removing members, also as in old etcd guides |
 //! | `turnover` | replacing every member of a cluster under load |
@@ -106,6 +107,7 @@ mod locks;
 mod locks_over_json;
 mod log_lines;
 mod login_burst;
+mod lost_directories;
 mod membership;
 mod memory;
 mod metrics;

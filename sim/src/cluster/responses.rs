@@ -82,6 +82,7 @@ fn count_failure(cluster: &mut Cluster, reason: Unavailable) {
         | Unavailable::Unhealthy
         | Unavailable::UnknownRelease
         | Unavailable::Learner
-        | Unavailable::AnswerTooLarge => {}
+        | Unavailable::AnswerTooLarge
+        | Unavailable::DirectoryLost => {}
     }
 }

@@ -22,6 +22,7 @@
 pub(crate) mod fence;
 pub(crate) mod foreign;
 pub(crate) mod identity;
+pub(crate) mod paths;
 pub(crate) mod quarantine;
 pub(crate) mod rejection;
 pub(crate) mod running;

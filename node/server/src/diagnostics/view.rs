@@ -231,6 +231,10 @@ impl ClusterView {
         observer.learn_timeouts(&state.observations);
         let [has_invalid_client_tls, has_invalid_peer_tls] = state.has_invalid_tls;
         let uptime_ms = self.started.elapsed().as_millis() as u64;
+        let errors = [
+            member.snapshot_progress.lacks_store().then(|| NEEDS_STORE.to_owned()),
+            member.lost_directory().map(str::to_owned),
+        ];
         let mut own = Observation {
             process: self.process,
             uptime_ms,
@@ -252,9 +256,7 @@ impl ClusterView {
             backup: state.backup,
             client_certificate_seconds: client,
             peer_certificate_seconds: peer,
-            errors: Vec::from_iter(
-                member.snapshot_progress.lacks_store().then(|| NEEDS_STORE.into()),
-            ),
+            errors: errors.into_iter().flatten().collect(),
             ..observer.observe(consensus, Some(fsync).filter(|it| !it.is_zero()))
         };
         state.peers.retain(|peer, _| own.links.iter().any(|link| link.peer == peer.0));

@@ -160,15 +160,16 @@ async fn a_wal_error_reaches_the_handle_and_loses_no_write() {
     let directory = tempdir().unwrap();
     let server = single(&directory).await;
     let mut acknowledged = put(&server, "value").await.unwrap().revision;
-    // The open segment stays writable, but the next one cannot be opened.
-    let (wal, away) = (directory.path().join("member/wal"), directory.path().join("away"));
-    fs::rename(&wal, &away).unwrap();
+    // The open segment stays writable, but a directory has the name of the next one.
+    let segments = (1..10).map(|n| directory.path().join(format!("member/wal/{n:016x}.wal")));
+    let obstacles = Vec::from_iter(segments.filter(|path| !path.exists()));
+    obstacles.iter().for_each(|path| fs::create_dir(path).unwrap());
     while let Ok(header) = put(&server, vec![0; 1 << 20]).await {
         acknowledged = header.revision;
         assert!(acknowledged < 100, "the WAL never needed another segment");
     }
     assert_eq!(server.stopped().await.kind(), ErrorKind::Storage);
-    fs::rename(away, wal).unwrap();
+    obstacles.iter().for_each(|path| fs::remove_dir(path).unwrap());
     assert!(put(&single(&directory).await, "value").await.unwrap().revision > acknowledged);
 }
 

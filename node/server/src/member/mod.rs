@@ -27,7 +27,9 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
 use quorate_core::api::{Header, Unavailable, etcdserverpb};
 use quorate_core::limits::Load;
-use quorate_core::member::{Config, INBOX_BYTES, Inbox as PeerMessageBudget, Input, Urgency};
+use quorate_core::member::{
+    Config, DirectoryState, INBOX_BYTES, Inbox as PeerMessageBudget, Input, PathCheck, Urgency,
+};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::Limits;
@@ -94,6 +96,8 @@ pub(crate) struct Member {
     pub view: ClusterView,
     /// Whether a disk makes no progress, while a quorum commits without this member.
     pub is_disk_hung: watch::Sender<bool>,
+    /// Whether it is a sole voter whose directory is lost ([`DirectoryState::LastCopy`]).
+    pub is_last_copy: AtomicBool,
     /// The interface to the watch hub.
     pub watchers: Arc<Watchers>,
     /// Which releases the members run.
@@ -175,6 +179,7 @@ impl Member {
                 running::read(&flags.data_dir),
             ),
             is_disk_hung: watch::Sender::new(false),
+            is_last_copy: AtomicBool::new(false),
             directory,
             inbox: Inbox::new(INBOX_LIMIT),
             driver: OnceLock::new(),
@@ -231,7 +236,13 @@ impl Member {
 
     /// Returns why a disk keeps this member from following the leader, if one does.
     pub(crate) fn disk_problem(&self) -> Option<&'static str> {
-        self.is_disk_hung.borrow().then_some(HUNG).or(self.space.is_paused().then_some(PAUSED))
+        let hung = self.is_disk_hung.borrow().then_some(HUNG);
+        self.lost_directory().or(hung).or(self.space.is_paused().then_some(PAUSED))
+    }
+
+    /// Returns the error of a sole voter whose directory was deleted or moved.
+    pub(crate) fn lost_directory(&self) -> Option<&'static str> {
+        self.is_last_copy.load(Ordering::Relaxed).then_some(Unavailable::DirectoryLost.status().1)
     }
 
     /// Waits asynchronously for a long write to the store to finish. The single thread that serves
@@ -268,6 +279,12 @@ impl Member {
         if let Some(driver) = self.driver.get() {
             consensus::report_down(driver, peer);
         }
+    }
+
+    /// Passes the check of a directory to consensus, and returns what follows from it.
+    pub(crate) fn report_directory(&self, check: PathCheck) -> DirectoryState {
+        let report = |driver| consensus::report_directory(driver, check);
+        self.driver.get().map_or(DirectoryState::Present, report)
     }
 
     /// Runs a consensus round in place of its sleeping thread, if `thread` is set.

@@ -9,6 +9,7 @@
 
 mod compaction;
 mod corruption_check;
+mod directory_check;
 mod start_timeout;
 
 use std::net::TcpListener;
@@ -28,12 +29,14 @@ use tokio::sync::watch;
 
 use self::compaction::compact_history;
 use self::corruption_check::{compare_at_start, compare_members, raise_state_alarms};
+use self::directory_check::check_directories;
 use self::start_timeout::StartTimeout;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::supervisor::{Phase, Supervisor, critical};
 
 use crate::config::Config;
 use crate::datadir::fence::Fence;
+use crate::datadir::paths::OpenDirectory;
 use crate::datadir::{DataDir, running};
 use crate::diagnostics::view::follow_certificates;
 use crate::http::v2;
@@ -142,6 +145,7 @@ fn serve(
         )));
         voters
     });
+    let directories = OpenDirectory::all(data).or_kind(ErrorKind::Startup)?;
     let (replies, wakeup) =
         ReplyQueue::new().map_err(|error| ErrorKind::System.wrap("cannot create a pipe", error))?;
     supervisor.advance(Phase::Running);
@@ -171,6 +175,7 @@ fn serve(
             let (member, peers) = (Arc::clone(&member), Arc::clone(&peers));
             tokio::spawn(critical(compare_members(member, peers, config.compared.while_leading)));
         }
+        tokio::spawn(critical(check_directories(Arc::clone(&member), directories)));
         tokio::spawn(critical(raise_state_alarms(Arc::clone(&member))));
         tokio::spawn(critical(v2::expire_keys(Arc::clone(&member))));
         tokio::spawn(critical(wake_hub_for_leader(Arc::clone(&member))));

@@ -7,7 +7,7 @@ use std::{fmt, mem};
 
 use bytes::Bytes;
 use quorate_core::link::ConnectionId;
-use quorate_core::member::Input;
+use quorate_core::member::{DirectoryState, Input};
 use quorate_core::startup::{self, AdmissionState, JoinReply, RunningCluster};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Identity;
@@ -179,6 +179,10 @@ impl Cluster {
         let machine = &mut self.machines[at];
         let Process::Running(member) = &mut machine.process else { return };
         member.tick(&mut machine.data);
+        if member.directory == DirectoryState::Lost {
+            machine.process = Process::Exited("its directory is lost");
+            return self.log(format_args!("n{} exits: its directory is lost", at + 1));
+        }
         let (own, state_messages) = (member.identity.member, mem::take(&mut member.state_outbox));
         for envelope in mem::take(&mut member.outbox) {
             let to = connections::route(self, at, envelope.to);
@@ -207,7 +211,10 @@ impl Cluster {
                 self.log(format_args!("n{n} got a removed member's ID, and restarts empty"));
                 Ok(())
             }
-            (Role::Member, process @ (Process::Rejected(_) | Process::Failed(_))) => {
+            (
+                Role::Member,
+                process @ (Process::Rejected(_) | Process::Failed(_) | Process::Exited(_)),
+            ) => {
                 let what = format!(
                     "a member with its current data directory must start: n{n} {process}; \
                      expected it to serve"

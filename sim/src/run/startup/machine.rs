@@ -45,6 +45,8 @@ pub(super) enum Process {
     Running(Box<Member>),
     Rejected(Rejection),
     Failed(StartError),
+    /// The running member has exited, for this reason.
+    Exited(&'static str),
 }
 
 pub(super) struct Machine {
@@ -84,6 +86,7 @@ impl fmt::Display for Process {
             Self::Rejected(Rejection { by, reason, .. }) => {
                 write!(f, "was rejected by member {by} ({})", reason.name())
             }
+            Self::Exited(reason) => write!(f, "exited, because {reason}"),
             Self::Failed(error) => write!(f, "exited with \"{error}\""),
         }
     }

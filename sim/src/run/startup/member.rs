@@ -12,7 +12,7 @@ use quorate_core::api::wire::{Command, Publish};
 use quorate_core::link::TimeoutScale;
 use quorate_core::link::{ConnectionId, Link};
 use quorate_core::maintenance::{StateCheck, StateCheckOutput, StateMessage};
-use quorate_core::member::{Config, Consensus, Input, Round};
+use quorate_core::member::{Config, Consensus, DirectoryState, Input, PathCheck, Round};
 use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::{self, RequestLimits, RequestOutcome};
 use quorate_core::snap::{SnapshotFiles, SnapshotSpace, SnapshotTask};
@@ -27,6 +27,9 @@ use crate::env::data_directory::DataDirectory;
 
 /// Ticks between two writes to the backend.
 pub(super) const BACKEND_LAG: u64 = 50;
+
+/// Ticks between two checks of the directory's path.
+pub(super) const DIRECTORY_CHECK: u64 = 30;
 
 pub(super) struct Member {
     pub identity: Identity,
@@ -46,6 +49,9 @@ pub(super) struct Member {
     pub will_diverge: bool,
     /// The keys whose puts were acknowledged since the cluster last took them.
     pub acknowledged: Vec<Bytes>,
+    /// Whether its directory is no longer at its path.
+    pub is_moved: bool,
+    pub directory: DirectoryState,
     wal: Wal,
     image: Image,
     snapshotter: Snapshotter,
@@ -98,6 +104,8 @@ impl Member {
             state_check: StateCheck::default(),
             state_outbox: Vec::new(),
             will_diverge: false,
+            is_moved: false,
+            directory: DirectoryState::Present,
             acknowledged: Vec::new(),
             wal: started.wal.wal,
             image: Image::new(FULL_BATCH_BYTES),
@@ -139,7 +147,10 @@ impl Member {
         if self.age == 1 || (self.age.is_multiple_of(20) && self.has_leader()) {
             self.send_requests();
         }
-        if self.age.is_multiple_of(BACKEND_LAG) {
+        if self.age.is_multiple_of(DIRECTORY_CHECK) {
+            self.directory = self.consensus.report_directory(self.check_path());
+        }
+        if self.age.is_multiple_of(BACKEND_LAG) && self.directory == DirectoryState::Present {
             for batch in self.image.take(&self.store) {
                 data.store.write(batch.rows);
                 data.store.sync();
@@ -156,6 +167,17 @@ impl Member {
         }
         self.admission.set_standing(self.consensus.standing());
         self.check_state();
+    }
+
+    /// Every third check fails, as on a network file system with an outage.
+    fn check_path(&self) -> PathCheck {
+        if self.age.is_multiple_of(3 * DIRECTORY_CHECK) {
+            PathCheck::Failed
+        } else if self.is_moved {
+            PathCheck::Lost
+        } else {
+            PathCheck::Same
+        }
     }
 
     fn check_state(&mut self) {

@@ -4,6 +4,7 @@
 
 use super::cluster::{Check, Cluster};
 use super::machine::{Process, Role};
+use super::member::DIRECTORY_CHECK;
 use super::stale::check_stays_rejected;
 use crate::base::violation::{Invariant, Violation};
 
@@ -31,6 +32,29 @@ pub(super) fn diverge(cluster: &mut Cluster, at: usize, others_have_quorum: bool
         machine.process
     );
     Violation::of(Invariant::Durability, what)
+}
+
+/// Moves the directory of the running member at `at` away. It must stop acknowledging writes, and
+/// exit unless it is the sole voter. The operator then moves it back, and restarts the member.
+pub(super) fn move_directory(cluster: &mut Cluster, at: usize, is_sole_voter: bool) -> Check {
+    let machine = &mut cluster.machines[at];
+    machine.role = Role::Outsider;
+    machine.member_mut().expect("all members run between two steps").is_moved = true;
+    cluster.pass(2 * DIRECTORY_CHECK)?;
+    cluster.machines[at].role = Role::Stale;
+    cluster.pass(2 * DIRECTORY_CHECK)?;
+    let machine = &mut cluster.machines[at];
+    if machine.member().is_some() != is_sole_voter {
+        let what = format!(
+            "n{} has lost its directory, and {}; expected only a sole voter to keep running, \
+             because it has the last copy",
+            at + 1,
+            machine.process
+        );
+        return Violation::of(Invariant::Durability, what);
+    }
+    machine.start(Role::Member);
+    Ok(())
 }
 
 fn check_no_alarm(cluster: &Cluster) -> Check {

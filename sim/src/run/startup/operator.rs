@@ -133,6 +133,11 @@ impl Operator {
                 self.settle(None)
             }
             (Action::Diverge, _) => self.diverge(at),
+            (Action::MoveDir, _) => {
+                let is_sole_voter = self.other_voters(at) == 0;
+                mistakes::move_directory(&mut self.cluster, at, is_sole_voter)?;
+                self.settle(None)
+            }
             (Action::Force, _) => self.force(at, step.partitioned),
             (Action::Copy, _) => {
                 self.copies.insert(at, self.copy(at));

@@ -59,6 +59,8 @@ words! {
         AddBesideCopy = "add-beside-copy",
         /// Makes it apply one entry differently, as if its log were from another history.
         Diverge = "diverge",
+        /// Moves its directory while it runs, and back after it has reacted.
+        MoveDir = "move-dir",
     }
 }
 
@@ -99,7 +101,7 @@ impl Action {
     /// Whether only plans with overlapping steps draw it. Its lines are validated strictly, because
     /// no earlier release has accepted them.
     pub(super) fn is_extension(self) -> bool {
-        matches!(self, Self::LoseAnyBackend | Self::AddBesideCopy | Self::Diverge)
+        matches!(self, Self::LoseAnyBackend | Self::AddBesideCopy | Self::Diverge | Self::MoveDir)
     }
 
     pub(super) fn is_restart(self) -> bool {

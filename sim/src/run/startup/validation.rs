@@ -132,7 +132,8 @@ impl Outline {
             | Action::RunCopies
             | Action::RunOldCopy
             | Action::RunForcedCopy
-            | Action::RunEmpty => {}
+            | Action::RunEmpty
+            | Action::MoveDir => {}
         }
         match step.overlap {
             Some(_) => self.unsettled.push(step),

@@ -23,7 +23,9 @@ use quorate_common::net::executor::after_other_requests;
 use quorate_core::api::diagnosispb::WarningCause;
 use quorate_core::diagnosis::Observer;
 use quorate_core::limits::Load;
-use quorate_core::member::{Batcher, Consensus, Input, Round, Urgency, Wait};
+use quorate_core::member::{
+    Batcher, Consensus, DirectoryState, Input, PathCheck, Round, Urgency, Wait,
+};
 use quorate_core::raft::RoleKind;
 use quorate_core::snap::SnapshotTask;
 use quorate_core::types::{NodeId, Ticks};
@@ -107,6 +109,11 @@ pub(crate) fn run_inline(
 /// inbox, it cancels the report, and the next refused redial repeats it.
 pub(crate) fn report_down(driver: &Mutex<Driver>, peer: NodeId) {
     lock(driver).consensus.report_down(peer);
+}
+
+/// See [`Consensus::report_directory`].
+pub(crate) fn report_directory(driver: &Mutex<Driver>, check: PathCheck) -> DirectoryState {
+    lock(driver).consensus.report_directory(check)
 }
 
 /// The duty to run a round for a client's request while the consensus thread sleeps. Dropping it

@@ -77,6 +77,8 @@ impl StorageThread {
         self.request_eviction();
         while let Ok(task) = self.tasks.recv() {
             match task {
+                // The values stay in memory, because the rows are never reported as written.
+                Task::Write(_) if self.member.lost_directory().is_some() => {}
                 Task::Write(batch) => {
                     let backup = self.member.backup.get();
                     let is_awaited = || self.member.update_held(|held| !held.is_empty());
@@ -170,6 +172,9 @@ impl StorageThread {
         let (tables, member) = (self.storage.tables(), Arc::clone(&self.member));
         let thread = spawn("engine", move || {
             while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                if member.lost_directory().is_some() {
+                    return;
+                }
                 check_engine(&path, &database, &tables);
                 // Another process may have used or freed disk space.
                 member.space.refresh_tables(|| member.store());

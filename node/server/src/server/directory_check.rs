@@ -1,0 +1,50 @@
+//! Reports to the core whether the member's directories still exist, and acts on its decision.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_core::member::DirectoryState;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::datadir::paths::OpenDirectory;
+use crate::error::ErrorKind;
+use crate::member::Member;
+use crate::supervisor::fail;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs until a directory is lost, or the runtime shuts down.
+pub(crate) async fn check_directories(member: Arc<Member>, directories: Vec<OpenDirectory>) {
+    let directories: Vec<_> = directories.into_iter().map(Arc::new).collect();
+    loop {
+        sleep(INTERVAL).await;
+        for directory in &directories {
+            let checked = Arc::clone(directory);
+            let Ok(check) = spawn_blocking(move || checked.check()).await else { return };
+            let path = directory.path.display();
+            match member.report_directory(check) {
+                DirectoryState::Present => {}
+                DirectoryState::LastCopy => {
+                    member.is_last_copy.store(true, Ordering::Relaxed);
+                    return tracing::error!(
+                        "{path} was deleted or moved, so this member now rejects writes. It is the \
+                         sole voter, and may have the last copy of the data: do not stop it before \
+                         you have run `quorate ctl snapshot save FILE`. Then stop it, and move the \
+                         directory back or restore FILE"
+                    );
+                }
+                DirectoryState::Lost => fail(
+                    ErrorKind::Storage,
+                    format_args!(
+                        "{path} was deleted or moved, so this member would lose its votes and \
+                         acknowledged writes: if it was moved, move it back and start the member \
+                         again. {}",
+                        member.directory.advice.replace()
+                    ),
+                ),
+            }
+        }
+    }
+}
