@@ -108,7 +108,7 @@ impl Admission {
             (AdmissionState::Joining, Some(newcomer))
         } else {
             let peers = members.iter().copied().filter(|peer| *peer != identity.member);
-            (AdmissionState::Joining, Some(Newcomer::new(peers, scale)))
+            (AdmissionState::Joining, Some(Newcomer::new(peers, started.bootstrap, scale)))
         };
         Self {
             identity,

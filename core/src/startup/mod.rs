@@ -16,8 +16,8 @@
 //!     a peer knows another incarnation        --> exits with instructions for the operator
 //! ```
 //! With a quorum size of `q`, an initial member with a new directory joins once it is recorded by
-//! - `q - 1` peers that had not yet voted or acknowledged anything, and so bootstrap the cluster
-//!   with it; or
+//! - all peers, which had not yet voted or acknowledged anything, and so bootstrap the cluster with
+//!   it. `q - 1` are enough if one has joined, or for a [`Bootstrap::Quorum`]; or
 //! - `q` peers that have joined, which are a quorum without it.
 //!
 //! A member added to a running cluster is not a voter yet. It joins once a quorum of the voters has
@@ -31,8 +31,8 @@
 //! - A member durably joins before its first vote or acknowledgment.
 //! - A member participates in quorums with only one directory.
 //!
-//! The last has a gap that no handshake can close: if members with wiped directories reach only
-//! initial members that never participated, this is indistinguishable from a bootstrap. A sole
+//! The last has a gap that no handshake can close: if all directories are wiped, or a quorum may
+//! bootstrap and reaches no member with data, this is indistinguishable from a first start. A sole
 //! initial member has no peer to contact, and relies on being dialed (`admission.rs`).
 
 mod admission;
@@ -65,7 +65,7 @@ pub use handshake::{Evidence, Hello};
 pub use identity_file::{FILE, Unreadable, read};
 pub use markers::Markers;
 pub use members::replayed;
-pub use newcomer::{Input, JoinReply, Newcomer, Output, Verdict};
+pub use newcomer::{Bootstrap, Input, JoinReply, Newcomer, Output, Verdict};
 pub use not_ready::{NotReadyResponder, NotReadyResponse};
 pub use peer_processes::{Deferral, PeerProcesses};
 pub use planner::{Options, Planner, Started, Step};

@@ -8,9 +8,9 @@
 //!   rejected                                  this member had another directory
 //!   unsupported                               the peer serves no join requests, like etcd
 //! ```
-//! Requests repeat until there is a verdict. Before bootstrapping, a member waits until every peer
-//! has responded or proved unreachable, because one that has already participated may simply be
-//! slower.
+//! Requests repeat until there is a verdict. A bootstrap needs [all](Bootstrap::AllMembers) initial
+//! members. If a quorum is enough, a member still waits until every peer has responded or proved
+//! unreachable, because one that has already participated may simply be slower.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -26,14 +26,23 @@ const RETRY_INTERVAL: Ticks = Ticks(20);
 /// half an election timeout.
 const TIMEOUT: Ticks = Ticks(200);
 
+/// Which of the initial members must take part in a bootstrap.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+pub enum Bootstrap {
+    /// All of them. A member that is down may have the data that the others have lost.
+    AllMembers,
+    /// A quorum, because this member starts with data, or the operator has chosen that.
+    Quorum,
+}
+
 /// The join state of a member that may not vote yet.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub struct Newcomer {
     peers: BTreeMap<NodeId, Peer>,
     /// The number of joined peers that must record this directory.
     quorum: usize,
-    /// Whether this is an initial member, which may bootstrap the cluster.
-    may_bootstrap: bool,
+    /// `None` unless this is an initial member, which may bootstrap the cluster.
+    bootstrap: Option<Bootstrap>,
     timeout: Ticks,
     verdict: Option<Verdict>,
 }
@@ -120,13 +129,17 @@ impl Newcomer {
     /// Creates the state of an initial member. The first tick sends the requests. Without peers,
     /// the verdict is immediate.
     #[must_use]
-    pub fn new(peers: impl IntoIterator<Item = NodeId>, scale: TimeoutScale) -> Self {
+    pub fn new(
+        peers: impl IntoIterator<Item = NodeId>,
+        bootstrap: Bootstrap,
+        scale: TimeoutScale,
+    ) -> Self {
         let peers: BTreeMap<_, _> = peers.into_iter().map(|id| (id, NEW_PEER)).collect();
         let quorum = majority(peers.len() + 1);
         let mut newcomer = Self {
             peers,
             quorum,
-            may_bootstrap: true,
+            bootstrap: Some(bootstrap),
             timeout: scale.ticks(TIMEOUT),
             verdict: None,
         };
@@ -141,7 +154,7 @@ impl Newcomer {
         Self {
             peers: BTreeMap::new(),
             quorum: 1,
-            may_bootstrap: false,
+            bootstrap: None,
             timeout: scale.ticks(TIMEOUT),
             verdict: None,
         }
@@ -177,6 +190,19 @@ impl Newcomer {
     /// Returns each peer with its latest reply.
     pub fn answers(&self) -> impl Iterator<Item = (NodeId, Option<JoinReply>)> + '_ {
         self.peers.iter().map(|(id, peer)| (*id, peer.reply))
+    }
+
+    /// Returns the initial members without which the cluster cannot be bootstrapped, and that have
+    /// not responded. There are none once a peer has joined, because the cluster then exists.
+    #[must_use]
+    pub fn missing_members(&self) -> Vec<NodeId> {
+        let has_joined = |reply| matches!(reply, Some(JoinReply::Remembered { joined: true, .. }));
+        if self.bootstrap != Some(Bootstrap::AllMembers)
+            || self.answers().any(|(_, reply)| has_joined(reply))
+        {
+            return Vec::new();
+        }
+        self.answers().filter(|(_, reply)| reply.is_none()).map(|(id, _)| id).collect()
     }
 
     /// Returns the peers whose replies show that the cluster already exists.
@@ -234,7 +260,7 @@ impl Newcomer {
         if count(|reply| matches!(reply, JoinReply::Remembered { joined: true, .. })) >= quorum {
             return Some(Verdict::Join);
         }
-        if self.opponents().next().is_some() || !self.may_bootstrap {
+        if self.opponents().next().is_some() || self.bootstrap.is_none() {
             // The cluster exists, so only a quorum without this member can admit it.
             let rejections = self.rejections().count();
             let hopeless = rejections > 0 && peers - rejections < quorum;
@@ -244,7 +270,8 @@ impl Newcomer {
             count(|reply| matches!(reply, JoinReply::Remembered { founder: true, .. }));
         let tried_all = self.peers.values().all(|peer| peer.tried);
         let all_support_join = count(|reply| reply == JoinReply::CannotTell) == 0;
-        (bootstrapping + 1 >= quorum && tried_all && all_support_join).then_some(Verdict::Join)
+        let has_enough = bootstrapping + 1 >= quorum && self.missing_members().is_empty();
+        (has_enough && tried_all && all_support_join).then_some(Verdict::Join)
     }
 
     fn rejections(&self) -> impl Iterator<Item = RejectReason> + '_ {

@@ -24,7 +24,9 @@ use super::directory::{Area, Directory, Keyspace, Operation};
 use super::markers::Markers;
 use super::report::{ErrorKind, Notice, StartError};
 use super::search::RunningCluster;
-use super::{FILE, Incarnation, LogLost, Roster, force, has_promised, members, wal_repair};
+use super::{
+    Bootstrap, FILE, Incarnation, LogLost, Roster, force, has_promised, members, wal_repair,
+};
 use crate::api::etcdserverpb::Member;
 use crate::entry::Entry;
 use crate::request;
@@ -50,6 +52,8 @@ pub struct Options {
     pub names_peers: bool,
     /// `--force-new-cluster`.
     pub force_new_cluster: bool,
+    /// `--bootstrap-with-quorum`.
+    pub bootstrap_with_quorum: bool,
     /// `--quota-backend-bytes`.
     pub quota: Option<i64>,
 }
@@ -64,6 +68,7 @@ impl Options {
             joins_existing: false,
             names_peers: false,
             force_new_cluster: false,
+            bootstrap_with_quorum: false,
             quota: None,
         }
     }
@@ -100,6 +105,8 @@ pub struct Started {
     pub members: Vec<Member>,
     /// The voters as a peer reported them, if this member lacks the entry that added it.
     pub voters: Option<BTreeSet<NodeId>>,
+    /// Who must take part, if this member bootstraps its cluster.
+    pub bootstrap: Bootstrap,
     /// The contents of the identity file.
     pub roster: Roster,
     /// The members that `--force-new-cluster` has ever removed here.
@@ -235,8 +242,15 @@ impl Planner {
         {
             return Err(StartError::rejected(wal.identity.member, rejection));
         }
+        // A restored or migrated member has the data, so it cannot start an empty cluster.
+        let bootstrap = if self.options.bootstrap_with_quorum || force::has_data(&wal) {
+            Bootstrap::Quorum
+        } else {
+            Bootstrap::AllMembers
+        };
         let state = Started {
             wal,
+            bootstrap,
             store: Store::new(),
             lacks_store: false,
             members: Vec::new(),

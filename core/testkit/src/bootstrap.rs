@@ -5,7 +5,7 @@
 
 use quorate_core::link::TimeoutScale;
 use quorate_core::random::Random;
-use quorate_core::startup::{Incarnation, Input, JoinReply, Known, Newcomer, Output};
+use quorate_core::startup::{Bootstrap, Incarnation, Input, JoinReply, Known, Newcomer, Output};
 use quorate_core::startup::{RejectReason, Roster, Status, Verdict};
 use quorate_core::types::{NodeId, Ticks};
 
@@ -29,8 +29,9 @@ struct Cluster {
 pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let count = 3 + random.below(3) as usize;
-    narrate!("{count} initial members, all down");
-    let mut cluster = Cluster::new(count);
+    let bootstrap = if seed.is_multiple_of(3) { Bootstrap::AllMembers } else { Bootstrap::Quorum };
+    narrate!("{count} initial members, all down; a bootstrap needs: {bootstrap:?}");
+    let mut cluster = Cluster::new(count, bootstrap);
     for _ in 0..random.below(200) {
         let [one, other] = [(); 2].map(|()| random.below(count as u64) as usize);
         let joined = cluster.members.iter().filter(|it| it.roster.has_joined()).count();
@@ -63,11 +64,12 @@ pub fn world(seed: u64) -> usize {
 }
 
 impl Cluster {
-    fn new(count: usize) -> Self {
+    fn new(count: usize, bootstrap: Bootstrap) -> Self {
         let member = |own: u64| Member {
             roster: Roster::new(Incarnation(own + 1)),
             newcomer: Newcomer::new(
                 (0..count as u64).filter(|it| *it != own).map(NodeId),
+                bootstrap,
                 TimeoutScale::default(),
             ),
             is_up: false,

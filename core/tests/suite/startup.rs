@@ -17,8 +17,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use quorate_core::link::TimeoutScale;
 use quorate_core::startup::{
-    Incarnation, Input, Introduction, JoinReply, Newcomer, Output, RejectReason, Roster, Status,
-    Verdict,
+    Bootstrap, Incarnation, Input, Introduction, JoinReply, Newcomer, Output, RejectReason, Roster,
+    Status, Verdict,
 };
 use quorate_core::types::{NodeId, Ticks};
 
@@ -123,7 +123,9 @@ impl State {
         let others = self.others(at).map(id);
         self.members[at].process = match roster.has_joined() {
             true => Process::Running,
-            false => Process::Joining(Newcomer::new(others, TimeoutScale::default())),
+            false => {
+                Process::Joining(Newcomer::new(others, Bootstrap::Quorum, TimeoutScale::default()))
+            }
         };
         self.members[at].disk = Some(Disk { roster, promised, holds });
     }
@@ -408,7 +410,7 @@ fn a_copy_is_detected_after_many_restarts() {
 /// Every peer is retried, but never while a request to it is pending.
 #[test]
 fn join_requests_are_retried_after_a_timeout() {
-    let mut newcomer = Newcomer::new([id(1), id(2)], TimeoutScale::default());
+    let mut newcomer = Newcomer::new([id(1), id(2)], Bootstrap::Quorum, TimeoutScale::default());
     let mut requests = Vec::new();
     for tick in 0..1000 {
         let mut out = Vec::new();

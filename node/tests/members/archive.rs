@@ -256,8 +256,9 @@ async fn archiving_continues_after_a_snapshot_install() {
     let short = |it: Server| it.with("--snapshot-count=5").with("--snapshot-catchup-entries=1");
     let mut members: Vec<_> = Server::cluster(3).into_iter().map(short).collect();
     let mut lagging = archive.configure(members.pop().unwrap());
+    lagging.start();
     start_all(&mut members);
-    lagging.run();
+    lagging.wait_ready();
     archived(&lagging, "put a 1");
     assert!(lagging.stop("TERM").success());
     let client = members[0].client().await;

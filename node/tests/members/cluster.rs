@@ -153,7 +153,8 @@ async fn requests_wait_until_the_member_is_ready() {
 
 #[tokio::test]
 async fn peer_with_another_cluster_id_is_rejected() {
-    let mut members = Server::cluster(3);
+    let mut members =
+        Vec::from_iter(Server::cluster(3).into_iter().map(|it| it.with("--bootstrap-with-quorum")));
     members[0].start();
     members[1].start();
     let mut foreign = members[2].command();
@@ -215,7 +216,8 @@ fn a_member_restarts_although_a_peers_name_resolves_to_its_address() {
     let stale = own.replace("localhost", "LOCALHOST");
     let list = format!("--initial-cluster=m0={own},m1={stale},m2={}", other.peer_url);
     let first = first.with_instead(&format!("--initial-advertise-peer-urls={own}"));
-    let mut members = [first, other].map(|member| member.with_instead(&list));
+    let mut members =
+        [first, other].map(|it| it.with_instead(&list).with("--bootstrap-with-quorum"));
     start_all(&mut members);
     members[0].kill();
     members[0].run();

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
+use rustix::fs::{CWD, RenameFlags};
 use serde_json::{Value, json};
 
 use crate::archive::wait_for_log;
@@ -85,9 +86,7 @@ async fn a_follower_with_a_hung_disk_closes_its_streams_and_recovers() {
     }
     // Only fsyncs of the path `hung` block, until strace is killed. A rename starts the fault.
     let mut members = Server::cluster(3);
-    members[..2].iter_mut().for_each(Server::start);
-    members[..2].iter().for_each(Server::wait_ready);
-    members[2].run();
+    crate::common::cluster::start_all(&mut members);
     members[2].stop("TERM");
     let (wal, hung) = (members[2].data.join("member/wal"), members[2].data.join("hung"));
     let segments = std::fs::read_dir(&wal).unwrap().map(|it| hung.join(it.unwrap().file_name()));
@@ -103,8 +102,9 @@ async fn a_follower_with_a_hung_disk_closes_its_streams_and_recovers() {
     required.watch(watch::one("key")).await;
     patient.watch(watch::one("key")).await;
 
-    std::fs::rename(&wal, &hung).unwrap();
-    std::os::unix::fs::symlink(&hung, &wal).unwrap();
+    // In one step, so that the member's directory is never missing.
+    std::os::unix::fs::symlink(&hung, &hung).unwrap();
+    rustix::fs::renameat_with(CWD, &wal, CWD, &hung, RenameFlags::EXCHANGE).unwrap();
     put_with_retry(&healthy.client().await, "key", "1").await;
     wait_for_status(follower, 8, "m2 has a hung disk");
     wait("a warning", || follower.log().contains("hung disk").then_some(()));
@@ -140,8 +140,9 @@ fn authentication_hides_only_the_urls_and_no_password_leaves_the_endpoints() {
     let address = members[1].client_url.trim_start_matches("http://").to_owned();
     let proxy = Proxy::filtering(address, |bytes| SEEN.lock().unwrap().extend_from_slice(bytes));
     let advertised = format!("--advertise-client-urls=http://{}", proxy.address);
-    let mut members =
+    let members =
         [members.remove(0).with("--bcrypt-cost=4"), members.remove(0).with_instead(&advertised)];
+    let mut members = members.map(|it| it.with("--bootstrap-with-quorum"));
     crate::common::cluster::start_all(&mut members);
     for line in ["user add root:hunter2", "auth enable"] {
         assert_eq!(run_to_exit(ctl(&members[0], line)).0, Some(0));
@@ -187,7 +188,7 @@ fn a_peer_with_another_token_is_named() {
     let other = members.pop().unwrap().with_instead("--initial-cluster-token=typo");
     members.push(other);
     members.iter_mut().for_each(Server::start);
-    wait_for_status(&members[0], 8, "the peer URL of m2 leads to a member with another cluster ID");
+    wait_for_status(&members[0], 9, "the peer URL of m2 leads to a member with another cluster ID");
     wait_for_status(&members[2], 9, "the peer URL of m0 leads to a member with another cluster ID");
 }
 
@@ -204,7 +205,7 @@ fn a_peer_with_a_certificate_of_another_ca_is_named() {
     members.iter_mut().for_each(Server::start);
     let url = tls::secure(&members[0].client_url);
     let status = || cas[0].command(&QUORATE, &url, Some("member"), "status");
-    wait_for(status, 8, "the peer URL of m2 fails the TLS handshake");
+    wait_for(status, 9, "the peer URL of m2 fails the TLS handshake");
 }
 
 #[test]

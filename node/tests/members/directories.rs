@@ -11,7 +11,8 @@ use crate::common::cluster::{put_with_retry, started};
 
 #[tokio::test]
 async fn members_bootstrap_in_any_order_and_a_late_one_joins() {
-    let mut members = Server::cluster(3);
+    let mut members =
+        Vec::from_iter(Server::cluster(3).into_iter().map(|it| it.with("--bootstrap-with-quorum")));
     members[2].start();
     sleep(Duration::from_millis(500));
     members[0].start();

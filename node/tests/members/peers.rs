@@ -254,11 +254,13 @@ async fn member_responds_on_the_connection_that_its_peer_opened() {
 #[tokio::test]
 async fn undialable_member_still_serves_and_is_logged() {
     let count = Mutex::new(0);
-    let mut members = Server::cluster_by(3, |url| {
+    let members = Server::cluster_by(3, |url| {
         let mut count = count.lock().unwrap();
         *count += 1;
         if *count < 3 { url.to_owned() } else { format!("http://127.0.0.1:{}", free_port()) }
     });
+    let mut members =
+        Vec::from_iter(members.into_iter().map(|it| it.with("--bootstrap-with-quorum")));
     start_all(&mut members);
     put_with_retry(&members[2].client().await, "through", "it").await;
     members[2].kill();

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::common::cluster::{assert_equal, put_with_retry, start_all, started};
-use crate::common::{Server, files, wait};
+use crate::common::{Server, files, quorate, run_to_exit, wait};
 use crate::directories::copy_all;
 use crate::membership::{ctl, grow, id_of};
 
@@ -139,4 +139,42 @@ async fn a_new_cluster_can_be_forced_again_after_a_start_without_the_flag() {
         members = vec![members.remove(0).without("--force-new-cluster")];
         members[0].run();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_quorum_waits_for_the_member_that_has_the_data() {
+    let mut members = started(&[]);
+    put_with_retry(&members[2].client().await, "balance", "100").await;
+    members.iter_mut().for_each(Server::kill);
+    for member in &mut members[..2] {
+        fs::remove_dir_all(&member.data).unwrap();
+        member.start();
+    }
+    let waits = "needs all initial members, and waits for m2";
+    wait("the warnings", || members[..2].iter().all(|it| it.log().contains(waits)).then_some(()));
+    let mut status = quorate();
+    status.args(["ctl", "--endpoints", &members[0].client_url, "status"]);
+    let (code, text) = run_to_exit(status);
+    assert!(code != Some(0) && text.contains(waits), "{text}");
+    members[2].start();
+    for member in &mut members[..2] {
+        assert_eq!(member.wait_for_exit().code(), Some(1), "{}", member.log());
+    }
+    members[2].kill();
+    let mut last = members.remove(2).with("--force-new-cluster");
+    last.run();
+    assert_eq!(last.client().await.get("balance").await.unwrap().as_deref(), Some("100"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flag_lets_a_quorum_bootstrap_and_a_late_member_needs_none() {
+    let mut members = Server::cluster(3);
+    let mut late = members.remove(2);
+    let mut members: Vec<_> =
+        members.into_iter().map(|member| member.with("--bootstrap-with-quorum")).collect();
+    start_all(&mut members);
+    put_with_retry(&members[0].client().await, "balance", "100").await;
+    late.run();
+    members.push(late);
+    assert_equal(&members).await;
 }

@@ -1,4 +1,5 @@
-//! A data directory joins the cluster only after a quorum has recorded it.
+//! A data directory joins the cluster only after a quorum has recorded it, and bootstraps it only
+//! after all initial members have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,9 +51,11 @@ impl Checker for JoinQuorum {
         }
         let has_joined = |reply| matches!(reply, Some(JoinReply::Remembered { joined: true, .. }));
         let bootstraps = !newcomer.answers().any(|(_, reply)| has_joined(reply));
-        if let Some(other) = others.iter().find(|it| bootstraps && !process.tried.contains(it)) {
+        let has_recorded = |other: &usize| recorded_by.is_some_and(|by| by.contains(other));
+        let is_missing = |other: &&usize| !process.tried.contains(other) || !has_recorded(other);
+        if let Some(other) = others.iter().find(is_missing).filter(|_| bootstraps) {
             let what = format!(
-                "{} bootstraps the cluster before {} could respond",
+                "{} bootstraps the cluster before {} has responded",
                 Name(member),
                 Name(*other)
             );

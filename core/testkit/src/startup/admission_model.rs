@@ -55,7 +55,11 @@ impl<'a> Model<'a> {
             store: started.store.clone(),
             records: BTreeMap::new(),
             observations: startup.members.keys().map(|id| (*id, Observations::default())).collect(),
-            joining: Joining::new(started.voters.as_ref().unwrap_or(&peers), startup.is_unlisted),
+            joining: Joining::new(
+                started.voters.as_ref().unwrap_or(&peers),
+                startup.is_unlisted,
+                startup.needs_all_members,
+            ),
             startup,
             objectors: BTreeSet::new(),
             was_accepted: false,

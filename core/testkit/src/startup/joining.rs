@@ -19,6 +19,8 @@ pub(crate) struct Joining {
     peers: BTreeMap<NodeId, Peer>,
     /// Whether it was added to a running cluster, and so is not yet a voter.
     was_added: bool,
+    /// Whether it needs every initial member for a bootstrap.
+    needs_all: bool,
     now: u64,
 }
 
@@ -33,8 +35,9 @@ struct Peer {
 }
 
 impl Joining {
-    pub(crate) fn new(peers: &BTreeSet<NodeId>, was_added: bool) -> Self {
-        Self { peers: peers.iter().map(|id| (*id, Peer::default())).collect(), was_added, now: 0 }
+    pub(crate) fn new(peers: &BTreeSet<NodeId>, was_added: bool, needs_all: bool) -> Self {
+        let peers = peers.iter().map(|id| (*id, Peer::default())).collect();
+        Self { peers, was_added, needs_all, now: 0 }
     }
 
     pub(crate) fn draw_input(&self, random: &mut Random) -> Input {
@@ -89,7 +92,8 @@ impl Joining {
         // It counts itself only if nothing suggests that the cluster already exists.
         let bootstraps =
             !self.was_added && initial == replies && self.peers.values().all(|it| it.was_tried);
-        if is_majority(running) || (bootstraps && is_majority(initial + 1)) {
+        let lacks_member = self.needs_all && running == 0 && initial < self.peers.len();
+        if is_majority(running) || (bootstraps && !lacks_member && is_majority(initial + 1)) {
             return Some(Verdict::Join);
         }
         let is_hopeless = refusing > 0 && !is_majority(self.peers.len() - refusing);

@@ -32,6 +32,8 @@ pub(crate) struct Outcome {
     pub members: BTreeMap<NodeId, String>,
     /// Whether it knows the members only from a peer.
     pub is_unlisted: bool,
+    /// Whether a bootstrap needs every initial member.
+    pub needs_all_members: bool,
     pub cut_off: BTreeSet<NodeId>,
     /// If it is the sole voter: the peers that have been voters since the backend's last entry.
     pub former_voters: Option<BTreeSet<NodeId>>,
@@ -62,6 +64,7 @@ impl Outcome {
             matches!(scenario.identity, IdentityFile::Joined | IdentityFile::Rejected);
         self.read_wal(scenario, history, wal)?;
         check_owner(scenario)?;
+        self.needs_all_members = !scenario.options.bootstrap_with_quorum && !self.has_data();
         let forces = scenario.options.force_new_cluster && !scenario.was_forced && self.has_data();
         fail_if(scenario.identity == IdentityFile::Rejected && !forces, "Rejected")?;
         let is_static = !(2..=self.last).any(|index| history.changes_membership(index));

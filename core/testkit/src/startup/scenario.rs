@@ -101,6 +101,7 @@ impl Scenario {
         options.joins_existing = !history.lists_own(1) || one_in(random, 4);
         options.names_peers = one_in(random, 2);
         options.force_new_cluster = one_in(random, 3);
+        options.bootstrap_with_quorum = one_in(random, 2);
         options.quota = mostly(random, None, 2, &[Some(-1), Some(0), Some(1000)]);
         Self {
             wal,

@@ -21,6 +21,11 @@ pub(crate) struct MembershipFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub force_new_cluster: bool,
+    /// Bootstrap a cluster once a quorum of the initial members runs, instead of all of them.
+    /// Members that have lost their data can then start an empty cluster
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
+    pub bootstrap_with_quorum: bool,
     /// Migrate an etcd member's data directory in place; set it on one member after another
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]

@@ -52,6 +52,8 @@ struct State {
     alarms: Vec<AlarmMember>,
     followers: Vec<Follower>,
     backup: Option<Backup>,
+    /// Names the initial members that a bootstrap waits for.
+    bootstrap_wait: Option<String>,
     /// The Unix times at which the certificates of the client and the peer port expire.
     expiries: [Option<i64>; 2],
     has_invalid_tls: [bool; 2],
@@ -158,6 +160,10 @@ impl ClusterView {
         self.last_fsync.store(duration.as_nanos() as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn set_bootstrap_wait(&self, wait: Option<String>) {
+        self.state.lock().bootstrap_wait = wait;
+    }
+
     pub(crate) fn on_dial(&self, peer: NodeId, failure: DialFailure) {
         self.state.lock().peers.entry(peer).or_default().dial_failure = failure;
     }
@@ -234,6 +240,7 @@ impl ClusterView {
         let errors = [
             member.snapshot_progress.lacks_store().then(|| NEEDS_STORE.to_owned()),
             member.lost_directory().map(str::to_owned),
+            state.bootstrap_wait.clone(),
         ];
         let mut own = Observation {
             process: self.process,

@@ -84,7 +84,7 @@ async fn wait_for_admission(
         };
         let targets = directory.with(|admission| {
             let targets = admission.step(input);
-            admission.newcomer().inspect(|newcomer| log.warn_if_slow(newcomer));
+            admission.newcomer().inspect(|newcomer| log.warn_if_slow(member, newcomer));
             targets
         });
         for peer in targets {
@@ -98,6 +98,7 @@ async fn wait_for_admission(
             });
         }
     }
+    member.view.set_bootstrap_wait(None);
 }
 
 /// Logs which members were not reached, and, if joining takes long, which ones it waits for.
@@ -131,7 +132,7 @@ impl JoinLog {
         }
     }
 
-    fn warn_if_slow(&mut self, newcomer: &Newcomer) {
+    fn warn_if_slow(&mut self, member: &Member, newcomer: &Newcomer) {
         if self.since.elapsed() < WARN_AFTER || newcomer.verdict().is_some() {
             return;
         }
@@ -164,11 +165,31 @@ impl JoinLog {
         } else {
             ""
         };
+        let bootstrap_wait = bootstrap_wait(member, newcomer);
         if others != self.warned {
-            tracing::warn!(
-                "this member is new and is waiting for a quorum before it joins: {others}{added}"
-            );
+            match &bootstrap_wait {
+                Some(wait) => tracing::warn!(
+                    "{wait}: {others}{added}. Start every initial member. If this cluster has run \
+                     before, a missing member may have its only data; if it is new, \
+                     --bootstrap-with-quorum lets it start without that member"
+                ),
+                None => tracing::warn!(
+                    "this member is new and is waiting for a quorum before it joins: \
+                     {others}{added}"
+                ),
+            }
             self.warned = others;
         }
+        member.view.set_bootstrap_wait(bootstrap_wait);
     }
+}
+
+/// Names the initial members that a bootstrap waits for, if there are any.
+fn bootstrap_wait(member: &Member, newcomer: &Newcomer) -> Option<String> {
+    let name = |id: NodeId| member.names.get(id).unwrap_or_else(|| id.to_string());
+    let missing: Vec<String> = newcomer.missing_members().into_iter().map(name).collect();
+    if missing.is_empty() {
+        return None;
+    }
+    Some(format!("a bootstrap needs all initial members, and waits for {}", missing.join(", ")))
 }

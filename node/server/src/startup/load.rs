@@ -123,6 +123,7 @@ fn options(config: &Config) -> Options {
     options.joins_existing = !config.may_found;
     options.names_peers = !peer_urls(config).is_empty();
     options.force_new_cluster = config.force_new_cluster;
+    options.bootstrap_with_quorum = config.bootstrap_with_quorum;
     options.quota = config.space.quota;
     options
 }

@@ -2,8 +2,10 @@
 //!
 //! Each function causes one in a settled cluster, and checks the members' reaction.
 
+use std::mem;
+
 use super::cluster::{Check, Cluster};
-use super::machine::{Process, Role};
+use super::machine::{Flags, Process, Role};
 use super::member::DIRECTORY_CHECK;
 use super::stale::check_stays_rejected;
 use crate::base::violation::{Invariant, Violation};
@@ -54,6 +56,26 @@ pub(super) fn move_directory(cluster: &mut Cluster, at: usize, is_sole_voter: bo
         return Violation::of(Invariant::Durability, what);
     }
     machine.start(Role::Member);
+    Ok(())
+}
+
+/// Stops the `members`, and starts two of three initial members with empty directories. They must
+/// not serve. The operator then puts their directories back.
+pub(super) fn empty_quorum(cluster: &mut Cluster, members: &[usize]) -> Check {
+    members.iter().for_each(|at| cluster.machines[*at].kill());
+    let mut originals = Vec::new();
+    for machine in &mut cluster.machines[..2] {
+        let flags = mem::replace(&mut machine.flags, Flags::bootstrap(3));
+        originals.push((mem::take(&mut machine.data), flags));
+        machine.start(Role::Stale);
+    }
+    cluster.pass(REACTION / 2)?;
+    for (machine, (data, flags)) in cluster.machines.iter_mut().zip(originals) {
+        machine.kill();
+        machine.data = data;
+        machine.flags = flags;
+    }
+    members.iter().for_each(|at| cluster.machines[*at].start(Role::Member));
     Ok(())
 }
 

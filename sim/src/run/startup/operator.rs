@@ -138,6 +138,11 @@ impl Operator {
                 mistakes::move_directory(&mut self.cluster, at, is_sole_voter)?;
                 self.settle(None)
             }
+            (Action::EmptyQuorum, _) => {
+                let members = self.machines_in_use();
+                mistakes::empty_quorum(&mut self.cluster, &members)?;
+                self.settle(None)
+            }
             (Action::Force, _) => self.force(at, step.partitioned),
             (Action::Copy, _) => {
                 self.copies.insert(at, self.copy(at));

@@ -61,6 +61,8 @@ words! {
         Diverge = "diverge",
         /// Moves its directory while it runs, and back after it has reacted.
         MoveDir = "move-dir",
+        /// Stops all members, and starts two of three initial members with empty directories.
+        EmptyQuorum = "empty-quorum",
     }
 }
 
@@ -101,7 +103,14 @@ impl Action {
     /// Whether only plans with overlapping steps draw it. Its lines are validated strictly, because
     /// no earlier release has accepted them.
     pub(super) fn is_extension(self) -> bool {
-        matches!(self, Self::LoseAnyBackend | Self::AddBesideCopy | Self::Diverge | Self::MoveDir)
+        matches!(
+            self,
+            Self::LoseAnyBackend
+                | Self::AddBesideCopy
+                | Self::Diverge
+                | Self::MoveDir
+                | Self::EmptyQuorum
+        )
     }
 
     pub(super) fn is_restart(self) -> bool {

@@ -78,7 +78,9 @@ impl Outline {
         let is_alone = is_sole_voter && self.learners.is_empty();
         let reason = match action {
             Action::Restore if !self.has_backup => return Some("no `backup` precedes it".into()),
-            Action::Rebuild | Action::Restore | Action::Outage => return None,
+            Action::Rebuild | Action::Restore | Action::Outage | Action::EmptyQuorum => {
+                return None;
+            }
             Action::Add if is_voter => "is already a voter",
             Action::AddLearner | Action::AddBesideCopy if is_member => "is already a member",
             Action::Add | Action::AddLearner | Action::AddBesideCopy => return None,
@@ -133,7 +135,8 @@ impl Outline {
             | Action::RunOldCopy
             | Action::RunForcedCopy
             | Action::RunEmpty
-            | Action::MoveDir => {}
+            | Action::MoveDir
+            | Action::EmptyQuorum => {}
         }
         match step.overlap {
             Some(_) => self.unsettled.push(step),
