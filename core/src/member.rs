@@ -246,10 +246,12 @@ impl Member {
     /// Returns a summary of the state, for invariant checks and metrics.
     #[must_use]
     pub fn view(&self) -> View {
+        let view = View::of(self.raft.node());
         View {
             pending: self.pending.len(),
             leases: self.leases.counts(),
-            ..View::of(self.raft.node())
+            is_under_repair: view.is_under_repair || self.raft.is_recovering(),
+            ..view
         }
     }
 

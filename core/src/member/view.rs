@@ -21,6 +21,8 @@ pub struct View {
     pub is_sole_voter: bool,
     /// Whether this leader is giving up leadership because its WAL or store has stalled.
     pub is_stalled: bool,
+    /// Whether it waits for entries or a keyspace that it has lost, and so cannot lead.
+    pub is_under_repair: bool,
     /// The commit index.
     pub commit: Index,
     /// The last index that the store has reported as applied.
@@ -50,6 +52,7 @@ impl View {
             leader: node.leader_id(),
             is_sole_voter: node.can_read_locally(),
             is_stalled: node.is_stalled(),
+            is_under_repair: node.lacks_acknowledged_entries(),
             commit: log.commit_index(),
             applied: node.last_applied(),
             base: log.base(),

@@ -355,7 +355,7 @@ impl Admission {
             (Some(us), Some(them)) if them.weight == us.weight => {
                 self.dispute(theirs.from.member, us.reason)
             }
-            (Some(us), _) if us.weight != Weight::Forced && self.overrules(ours, theirs) => {
+            (Some(us), _) if self.overrules(ours, theirs, us.weight) => {
                 self.roster.overruled.insert(theirs.from.member);
                 HandshakeError::Disputed
             }
@@ -364,11 +364,17 @@ impl Admission {
         })
     }
 
-    /// A sole voter has served without any quorum's confirmation, so its standing proves nothing.
-    fn overrules(&self, ours: &Hello, theirs: &Hello) -> bool {
+    /// Whether this member keeps running despite the peer's objection of this `weight`.
+    fn overrules(&self, ours: &Hello, theirs: &Hello, weight: Weight) -> bool {
         let (Some(mut own), peer) = (self.standing, theirs.evidence.standing) else { return false };
+        // Forcing is for a cluster that has lost its quorum.
+        if weight == Weight::Forced {
+            return own.has_quorum_without(theirs);
+        }
         own.is_starting &= !self.roster.overruled.contains(&theirs.from.member);
-        ours.evidence.voters.len() > 1 && !own.yields_to(peer)
+        let is_outsider = !own.is_starting && own.has_quorum_without(theirs);
+        // A sole voter has served without any quorum's confirmation, so its standing proves nothing.
+        ours.evidence.voters.len() > 1 && (is_outsider || !own.yields_to(peer))
     }
 
     /// A leftover member of an earlier cluster with the same flags also knows another incarnation.

@@ -1,20 +1,24 @@
 //! `--force-new-cluster`: a member keeps its data and IDs, and removes all other members.
 //!
 //! ```text
-//!   append "this is the only member" to the WAL --> cut-off markers --> apply it to the backend
+//!   ask the peers --> append "this is the only member" to the WAL --> cut-off markers
+//!                                                                 --> apply it to the backend
 //! ```
 //! The WAL entry is the commit point. Every startup completes the remaining steps for such an
 //! entry, with or without the flag.
 
+use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::directory::Operation;
 use super::markers::Markers;
 use super::members::{configured, replayed, unapplied};
-use super::report::Notice;
+use super::report::{ErrorKind, Notice, StartError};
+use super::{PeerReport, Started};
 use crate::api::etcdserverpb::Member;
 use crate::entry::Entry;
+use crate::quorum::majority;
 use crate::request;
 use crate::store::{FULL_BATCH_BYTES, Image, Store};
 use crate::types::{Index, NodeId};
@@ -24,6 +28,49 @@ use crate::wal::Recovered;
 /// empty keyspace under the cluster's ID, and remove the members that have the data.
 pub(super) fn has_data(wal: &Recovered) -> bool {
     wal.base.index > Index(0) || wal.entries.len() > 1
+}
+
+/// Rejects the flag if the peers' `reports` show that it would lose their writes, or split a cluster
+/// that can still make progress.
+pub(super) fn check_peers(started: &Started, reports: &[PeerReport]) -> Result<(), StartError> {
+    let (wal, own) = (&started.wal, started.wal.identity);
+    let last = wal.entries.last().map_or(wal.base, Entry::id);
+    let mut voters = Vec::from_iter(started.members.iter().filter(|member| !member.is_learner));
+    let quorum = majority(voters.len());
+    let mut running_voters = 0;
+    for report in reports {
+        let peer = report.identity.member;
+        // A peer under repair cannot lead, so the operator cannot choose it instead.
+        if report.identity.cluster != own.cluster || peer == own.member || report.is_under_repair {
+            continue;
+        }
+        // A peer may not have noticed yet that this member's previous process has exited.
+        if let Some(leader) = report.leader.filter(|leader| *leader != own.member) {
+            return Err(not_forced(&format!(
+                "member {peer} is running, and has the leader {leader}"
+            )));
+        }
+        if !last.is_as_recent_as(report.last) {
+            let theirs = report.last;
+            return Err(not_forced(&format!(
+                "member {peer} has a later Raft log, which ends at entry {theirs} instead of {last}"
+            )));
+        }
+        // A peer with several URLs reports several times.
+        running_voters += voters.extract_if(.., |voter| voter.id == peer.0).count();
+    }
+    if running_voters >= quorum {
+        return Err(not_forced("a quorum of the other voters is running"));
+    }
+    Ok(())
+}
+
+fn not_forced(evidence: &str) -> StartError {
+    ErrorKind::NotForced.because(format!("--force-new-cluster is rejected: {evidence}")).with_remedy(
+        "if the other members have a quorum, start this one without the flag. Otherwise stop all \
+         members, and force the one with the latest log. For a copy that must leave the running \
+         members alone, add --force-without-peer-check",
+    )
 }
 
 /// Returns the members that the flag removes, or the reason why it has no effect.

@@ -128,7 +128,7 @@ impl Hello {
 
     /// A lagging member that was forced did not know all voters. One that shares a configuration
     /// with a member that was cut off belongs to the old cluster as well.
-    fn has_cut_off(&self, other: &Self) -> bool {
+    pub(super) fn has_cut_off(&self, other: &Self) -> bool {
         let cut_off = &self.evidence.cut_off;
         cut_off.contains(&other.from.member)
             || (other.is_voter() && !cut_off.is_disjoint(&other.evidence.voters))

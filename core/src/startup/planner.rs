@@ -25,7 +25,8 @@ use super::markers::Markers;
 use super::report::{ErrorKind, Notice, StartError};
 use super::search::RunningCluster;
 use super::{
-    Bootstrap, FILE, Incarnation, LogLost, Roster, force, has_promised, members, wal_repair,
+    Bootstrap, FILE, Incarnation, LogLost, PeerReport, Roster, force, has_promised, members,
+    wal_repair,
 };
 use crate::api::etcdserverpb::Member;
 use crate::entry::Entry;
@@ -54,6 +55,8 @@ pub struct Options {
     pub force_new_cluster: bool,
     /// `--bootstrap-with-quorum`.
     pub bootstrap_with_quorum: bool,
+    /// `--force-without-peer-check`.
+    pub force_without_peer_check: bool,
     /// `--quota-backend-bytes`.
     pub quota: Option<i64>,
 }
@@ -69,6 +72,7 @@ impl Options {
             names_peers: false,
             force_new_cluster: false,
             bootstrap_with_quorum: false,
+            force_without_peer_check: false,
             quota: None,
         }
     }
@@ -88,6 +92,9 @@ pub enum Step {
         /// What is wrong with the backend, if that is the reason.
         corruption: Option<String>,
     },
+    /// Request a report from each of these members, briefly, and pass those that arrive to
+    /// [`Planner::peers_reported`].
+    AskPeers(Vec<Member>),
     /// The directory is ready. [`Admission`](super::Admission) decides when the member takes part.
     Start(Box<Started>),
 }
@@ -135,6 +142,7 @@ pub struct Planner {
     /// The snapshot that is yet to be written to the backend.
     resumed: Option<LogId>,
     cluster: Option<(Identity, RunningCluster)>,
+    reports: Option<Vec<PeerReport>>,
     ops: Vec<Operation>,
 }
 
@@ -160,7 +168,17 @@ impl Planner {
     #[must_use]
     pub fn new(options: Options, incarnation: Incarnation, token: u64) -> Self {
         let (phase, markers, ops) = (Phase::RemovePartialSnapshots, Markers::default(), Vec::new());
-        Self { options, incarnation, token, phase, markers, resumed: None, cluster: None, ops }
+        Self {
+            options,
+            incarnation,
+            token,
+            phase,
+            markers,
+            resumed: None,
+            cluster: None,
+            reports: None,
+            ops,
+        }
     }
 
     /// Decides the next step. `advertised` returns the members of a list that best match the peer
@@ -206,6 +224,11 @@ impl Planner {
     /// Responds to [`Step::FindCluster`] with the cluster that lists this member as `identity`.
     pub fn cluster_found(&mut self, identity: Identity, cluster: RunningCluster) {
         self.cluster = Some((identity, cluster));
+    }
+
+    /// Responds to [`Step::AskPeers`].
+    pub fn peers_reported(&mut self, reports: Vec<PeerReport>) {
+        self.reports = Some(reports);
     }
 
     /// An incomplete snapshot may have filled the disk, and even reading the backend needs space.
@@ -357,6 +380,14 @@ impl Planner {
         members::check(&state.members, identity.member, &dir.root(), advertised)?;
         let admitted = state.store.version().admit(self.options.release);
         admitted.map_err(|error| ErrorKind::Version(error).because(error.to_string()))?;
+        if self.forces() && force::has_data(&state.wal) && !self.options.force_without_peer_check {
+            let Some(reports) = &self.reports else {
+                let peers = state.members.iter().filter(|member| member.id != identity.member.0);
+                let ask = Step::AskPeers(peers.cloned().collect());
+                return Ok((Phase::CheckMembers(state), Some(ask)));
+            };
+            force::check_peers(&state, reports)?;
+        }
         // Nothing after this point rejects the startup, so it may now change data.
         if state.wal.torn > 0 {
             self.report(Notice::TornTail(state.wal.torn));

@@ -40,6 +40,8 @@ pub enum ErrorKind {
     Mismatch,
     /// The cluster version is later than this release.
     Version(ReleaseTooOld),
+    /// A peer's state shows that `--force-new-cluster` would lose writes or split the cluster.
+    NotForced,
     /// The directory records that this member was rejected or removed.
     Rejected(NodeId, Rejection),
 }

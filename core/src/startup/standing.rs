@@ -51,6 +51,12 @@ impl Standing {
             && self.follows == peer.follows
     }
 
+    /// Whether it follows a leader, or leads, and the sender of `theirs` is outside that quorum.
+    pub(super) fn has_quorum_without(self, theirs: &Hello) -> bool {
+        self.follows.is_some_and(|(_, leader)| leader != theirs.from.member)
+            && self.follows != theirs.evidence.standing.follows
+    }
+
     /// Whether the objection of one `peer` is enough to stop this process.
     pub(super) fn yields_to(self, peer: Self) -> bool {
         self.leadership.is_none() && (self.is_starting || !peer.is_starting)
@@ -65,14 +71,20 @@ pub(super) struct RejectedLeader {
 
 impl RejectedLeader {
     /// Records that we reject the peer. Returns whether it keeps leading a quorum nevertheless, and
-    /// leaves us too few voters to elect another leader.
+    /// either leaves us too few voters to elect another leader, or was removed by our forced cluster
+    /// of one. That quorum ignores the removal, so both would serve.
     pub(crate) fn has_outvoted(&mut self, ours: &Hello, theirs: &Hello) -> bool {
         let (peer, standing) = (theirs.from.member, theirs.evidence.standing);
-        let Some(latest) = standing.leadership else { return false };
+        let has_forced_in_vain = ours.evidence.voters.len() == 1 && ours.has_cut_off(theirs);
+        // A sole voter needs no time to prove its quorum.
+        let is_sole_leader = theirs.evidence.voters.iter().eq([&peer])
+            && standing.follows.is_some_and(|(_, leader)| leader == peer);
+        let Some(latest) = standing.leadership else { return has_forced_in_vain && is_sole_leader };
         match self.first_claim {
             Some((leader, first)) if (leader, first.term) == (peer, latest.term) => {
                 latest.timeouts.saturating_sub(first.timeouts) >= PROOF_TIMEOUTS
-                    && quorums_intersect(&ours.evidence.voters, &theirs.evidence.voters)
+                    && (has_forced_in_vain
+                        || quorums_intersect(&ours.evidence.voters, &theirs.evidence.voters))
             }
             Some(_) | None => {
                 self.first_claim = Some((peer, latest));

@@ -389,6 +389,7 @@ fn a_caught_up_sole_voter_reads_without_read_index() {
         leader: Some(NodeId(1)),
         is_sole_voter: true,
         is_stalled: false,
+        is_under_repair: false,
         commit: Index(2),
         applied: Index(2),
         base: LogId::default(),

@@ -119,7 +119,8 @@ async fn copies_of_a_sole_voter_and_of_its_learner_wait() {
 async fn a_forced_copy_that_grows_does_not_stop_the_original() {
     let mut members = started(&[]);
     recorded(&members);
-    let mut staging = [copy_of(&members[0]).with("--force-new-cluster")];
+    let mut staging =
+        [copy_of(&members[0]).with("--force-new-cluster").with("--force-without-peer-check")];
     staging[0].run();
     let mut added = Server::joining("added", |peer| {
         ctl(&staging, &format!("member add added --peer-urls={peer}"));

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::cluster::{assert_equal, put_with_retry, start_all, started};
+use crate::common::cluster::{assert_equal, put_with_retry, start_all, started, wait_leaderless};
 use crate::common::{Server, files, quorate, run_to_exit, wait};
 use crate::directories::copy_all;
 use crate::membership::{ctl, grow, id_of};
@@ -177,4 +177,44 @@ async fn a_flag_lets_a_quorum_bootstrap_and_a_late_member_needs_none() {
     late.run();
     members.push(late);
     assert_equal(&members).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_member_cannot_be_forced_beside_its_peers() {
+    let mut members = started(&[]);
+    let mut outdated = members.remove(2).with("--force-new-cluster");
+    outdated.stop("TERM");
+    put_with_retry(&members[0].client().await, "order", "paid").await;
+    let before = files(&outdated.data.join("member/wal"));
+    let (code, error) = outdated.run_expecting_failure();
+    assert!(code == Some(1) && error.contains("--force-new-cluster is rejected"), "{error}");
+    assert!(error.contains("utl snapshot save --data-dir"), "{error}");
+
+    members[1].kill();
+    wait_leaderless(&members[0].client().await).await;
+    let (code, error) = outdated.run_expecting_failure();
+    assert!(code == Some(1) && error.contains("has a later Raft log"), "{error}");
+    assert_eq!(files(&outdated.data.join("member/wal")), before);
+
+    members[1].run();
+    let mut outdated = outdated.with("--force-without-peer-check");
+    outdated.start();
+    assert_eq!(outdated.wait_for_exit().code(), Some(1), "{}", outdated.log());
+    assert!(outdated.log().contains("First save the writes"), "{}", outdated.log());
+    put_with_retry(&members[1].client().await, "later", "value").await;
+    assert_equal(&members).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_latest_survivor_can_be_forced_while_an_outdated_one_runs() {
+    let mut members = started(&[]);
+    members[2].kill();
+    put_with_retry(&members[0].client().await, "order", "paid").await;
+    members[..2].iter_mut().for_each(Server::kill);
+    members[2].start();
+    wait("its status", || members[2].try_get("/version").ok());
+    let mut forced = members.remove(0).with("--force-new-cluster");
+    forced.run();
+    assert_eq!(forced.client().await.get("order").await.unwrap().as_deref(), Some("paid"));
+    assert!(members[1].wait_for_exit().success(), "{}", members[1].log());
 }

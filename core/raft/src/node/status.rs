@@ -93,6 +93,11 @@ impl<E: LogEntry, M> Node<E, M> {
         votes.into_iter().flatten().copied()
     }
 
+    /// Whether the log still lacks acknowledged entries that were lost to corruption.
+    pub fn lacks_acknowledged_entries(&self) -> bool {
+        !self.repair.is_complete()
+    }
+
     /// Returns the progress of every follower if this node is the leader.
     pub fn followers(&self) -> impl Iterator<Item = (NodeId, &Progress)> {
         let followers = self.role.leader().into_iter().flat_map(|leader| &leader.followers);

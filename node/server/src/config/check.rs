@@ -70,6 +70,7 @@ pub(crate) fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Conf
         member_changes: flags.membership.check()?,
         force_new_cluster: flags.membership.force_new_cluster,
         bootstrap_with_quorum: flags.membership.bootstrap_with_quorum,
+        force_without_peer_check: flags.membership.force_without_peer_check,
         migrate_from_etcd: flags.membership.migrate_from_etcd,
         space: flags.space.check(features, cgroup::memory_limit(), &mut notices)?,
         compared: flags.comparisons.check(features)?,

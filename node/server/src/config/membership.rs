@@ -26,6 +26,11 @@ pub(crate) struct MembershipFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub bootstrap_with_quorum: bool,
+    /// Apply --force-new-cluster even if a peer has a leader or a later log, as for a copy of a
+    /// running member's directory
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
+    pub force_without_peer_check: bool,
     /// Migrate an etcd member's data directory in place; set it on one member after another
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]

@@ -298,6 +298,8 @@ pub struct Config {
     pub member_changes: MembershipRules,
     /// Whether to start a single-member cluster from this member's data.
     pub force_new_cluster: bool,
+    /// Whether to force a new cluster without asking the peers.
+    pub force_without_peer_check: bool,
     /// Whether a quorum of the initial members is enough to bootstrap a cluster.
     pub bootstrap_with_quorum: bool,
     /// Whether to migrate the data directory if it is an etcd member's.

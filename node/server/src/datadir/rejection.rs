@@ -63,6 +63,11 @@ impl Advice {
         self.restore(&format!("--salvage {}", self.directories()))
     }
 
+    /// Returns the command that saves a backup of this member while it is stopped.
+    pub(crate) fn save(&self) -> String {
+        format!("`quorate utl snapshot save {} FILE`", self.directories())
+    }
+
     /// Returns the flags that name this member's directories.
     fn directories(&self) -> String {
         let wal = self.wal.as_ref().map(|wal| format!(" --wal-dir {wal}")).unwrap_or_default();
@@ -103,10 +108,10 @@ impl Advice {
             ),
             RejectReason::Copy if rejection.has_diverged() => format!(
                 "the history in {root} contradicts that of member {by} and its quorum, as after \
-                 data directories are restored from disk snapshots; its data is unchanged. First \
-                 save the writes that only this member may have: `quorate utl snapshot save {} \
-                 FILE`. {replace}",
-                self.directories()
+                 data directories are restored from disk snapshots, or after --force-new-cluster \
+                 beside a running quorum; its data is unchanged. First save the writes that only \
+                 this member may have: {}. {replace}",
+                self.save()
             ),
             RejectReason::Copy => format!(
                 "{root} is an older copy of the data directory of member {member} ({by} recorded \

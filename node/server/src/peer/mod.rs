@@ -12,6 +12,7 @@
 //!   deferral.rs          holds off a second process with the same member ID
 //!   hash_request.rs      fetches keyspace hashes
 //!   members_request.rs   fetches the member list
+//!   report_request.rs    fetches the Raft state of a member without a connection
 //! ```
 //!
 //! A connection starts as HTTP, so that a misdirected client gets a readable error, and is then
@@ -40,5 +41,6 @@ mod probe;
 mod reader;
 mod release_headers;
 pub(crate) mod reload_check;
+pub(crate) mod report_request;
 #[cfg(test)]
 mod tests;

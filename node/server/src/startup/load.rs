@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::{fs, io};
 
+use quorate_common::url::Url;
 use quorate_common::version;
 use quorate_core::migration::Status;
 use quorate_core::startup::{self, Incarnation, Options, Planner, StartError, Step};
@@ -98,6 +99,12 @@ fn load(
                 };
                 planner.cluster_found(identity, found);
             }
+            Step::AskPeers(peers) => {
+                let urls = peers.iter().flat_map(|peer| &peer.peer_ur_ls);
+                let urls: Vec<Url> = urls.filter_map(|url| url.parse().ok()).collect();
+                let reports = cluster.ask(&urls)?.into_iter().map(|(_, report)| report);
+                planner.peers_reported(reports.collect());
+            }
             Step::Start(started) => break *started,
         }
     };
@@ -124,6 +131,7 @@ fn options(config: &Config) -> Options {
     options.names_peers = !peer_urls(config).is_empty();
     options.force_new_cluster = config.force_new_cluster;
     options.bootstrap_with_quorum = config.bootstrap_with_quorum;
+    options.force_without_peer_check = config.force_without_peer_check;
     options.quota = config.space.quota;
     options
 }
@@ -151,6 +159,9 @@ fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
             return format!(
                 "{error}; {CHECK_DISK}. The following applies only to a failed disk. {steps}"
             );
+        }
+        startup::ErrorKind::NotForced => {
+            return format!("{error}. To save this member's data, run {}", advice.save());
         }
         startup::ErrorKind::StateLost if is_mixed_up => advice.save_backend(),
         startup::ErrorKind::StateLost | startup::ErrorKind::BackendCorrupt => advice.salvage(),

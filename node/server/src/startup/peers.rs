@@ -2,6 +2,7 @@
 
 use quorate_common::url::Url;
 use quorate_core::migration::Status;
+use quorate_core::startup::PeerReport;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
@@ -12,6 +13,7 @@ use crate::config::discovery::Discovery;
 use crate::diagnostics::waiting::Waiting;
 use crate::discovery;
 use crate::error::{Error, ErrorKind};
+use crate::peer::report_request;
 use crate::supervisor::{Phase, Supervisor};
 
 /// Locates a starting member's cluster.
@@ -25,6 +27,11 @@ pub(crate) trait ClusterLocator {
     /// See [`StartupListeners::report_lookups`].
     fn report_lookups(&self) -> Option<ReportGuard> {
         None
+    }
+
+    /// Returns the reports of the members that respond promptly at these peer URLs.
+    fn ask(&self, _urls: &[Url]) -> Result<Vec<(Url, PeerReport)>, Error> {
+        Ok(Vec::new())
     }
 
     /// Finds the running cluster that this member was added to or, if `own` is known, already
@@ -69,6 +76,11 @@ impl ClusterLocator for ConfiguredPeers<'_> {
 
     fn report_lookups(&self) -> Option<ReportGuard> {
         self.listeners.report_lookups()
+    }
+
+    fn ask(&self, urls: &[Url]) -> Result<Vec<(Url, PeerReport)>, Error> {
+        let dialer = self.listeners.dialer(urls.iter().any(Url::is_secure))?;
+        self.until_shutdown(async { Ok(report_request::send_all(urls, &dialer).await) })
     }
 
     fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, Error> {

@@ -9,6 +9,7 @@
 //!                 /quorate/directory     HTTP/1    peer/join_request.rs
 //!                 /quorate/hash          HTTP/1    peer/hash_request.rs
 //!                 /quorate/members       HTTP/1    peer/members_request.rs
+//!                 /quorate/report        HTTP/1    peer/report_request.rs
 //!                 /members, /version     HTTP/1    http/peer.rs
 //! ```
 //!
@@ -67,7 +68,9 @@ use crate::link::Peers;
 use crate::member::Member;
 use crate::metrics::calls::Call;
 use crate::peer::acceptor::{self, OnceJoined};
-use crate::peer::{handshake, hash_request, join_request, members_request, migration_request};
+use crate::peer::{
+    handshake, hash_request, join_request, members_request, migration_request, report_request,
+};
 use crate::responses::{Client, supervise_if_marked};
 
 /// The only service that always needs the client's address.
@@ -445,6 +448,7 @@ impl PeerServices {
                 .unwrap_or_else(handshake::PeerRejection::into_response),
             join_request::PATH => join_request::respond(request.headers(), member),
             members_request::PATH => members_request::respond(member),
+            report_request::PATH => report_request::respond(member),
             migration_request::PATH => {
                 // A directory restored later has the same IDs, and must not adopt this decision.
                 migration_request::respond(member.directory.pending_migration(&member.store()))

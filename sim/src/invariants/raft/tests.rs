@@ -84,6 +84,7 @@ fn view(term: u64, role: RoleKind, commit: u64) -> View {
         leader: None,
         is_sole_voter: false,
         is_stalled: false,
+        is_under_repair: false,
         commit: Index(commit),
         applied: Index(0),
         base: LogId::default(),

@@ -8,7 +8,7 @@ use std::{fmt, mem};
 use bytes::Bytes;
 use quorate_core::link::ConnectionId;
 use quorate_core::member::{DirectoryState, Input};
-use quorate_core::startup::{self, AdmissionState, JoinReply, RunningCluster};
+use quorate_core::startup::{self, AdmissionState, JoinReply, PeerReport, RunningCluster};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Identity;
 
@@ -113,6 +113,12 @@ impl Cluster {
         from.member_mut().zip(to.member_mut())
     }
 
+    /// The report that the process at `from` gets at the peer URL of machine `to`.
+    fn report(&self, from: usize, to: usize) -> Option<PeerReport> {
+        let peer = self.reachable(from, to)?;
+        PeerReport::of(peer.identity.cluster, &peer.admission.introduce(), &peer.consensus.view())
+    }
+
     fn continue_startup(&mut self, at: usize) {
         if !matches!(self.machines[at].process, Process::Starting(_)) {
             return;
@@ -120,7 +126,8 @@ impl Cluster {
         let peers = self.machines[at].flags.initial.iter().filter_map(|to| self.reachable(at, *to));
         let reports: Vec<RunningCluster> =
             peers.filter_map(|it| RunningCluster::of(it.identity.cluster, &it.store)).collect();
-        self.machines[at].continue_startup(&reports, &mut |line| {
+        let running = (0..MACHINES).filter_map(|to| Some((to, self.report(at, to)?))).collect();
+        self.machines[at].continue_startup(&reports, &running, &mut |line| {
             self.trace.event(self.now, format_args!("n{} {line}", at + 1));
         });
     }

@@ -78,7 +78,8 @@ pub(super) fn join_beside_copy(cluster: &mut Cluster, joiner: usize, original: u
 
 fn start_copy(cluster: &mut Cluster, original: usize, data: DataDirectory, force: bool) {
     cluster.log(format_args!("n{} is a copy of n{}", original + MACHINES + 1, original + 1));
-    let flags = Flags { force, ..cluster.machines[original].flags.clone() };
+    let flags =
+        Flags { force, skips_peer_check: force, ..cluster.machines[original].flags.clone() };
     let copy = &mut cluster.machines[original + MACHINES];
     (copy.index, copy.data, copy.flags) = (original, data, flags);
     copy.start(Role::Outsider);

@@ -1,10 +1,12 @@
 //! A machine: its flags, its data directory, and a process that runs the startup planner.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::startup::{
-    Area, Incarnation, Operation, Options, Planner, Rejection, RunningCluster, StartError, Step,
+    Area, Incarnation, Operation, Options, PeerReport, Planner, Rejection, RunningCluster,
+    StartError, Step,
 };
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::version::Release;
@@ -26,6 +28,8 @@ pub(super) struct Flags {
     pub existing: bool,
     /// `--force-new-cluster`.
     pub force: bool,
+    /// `--force-without-peer-check`.
+    pub skips_peer_check: bool,
 }
 
 /// What the operator knows about a machine's directory.
@@ -143,6 +147,7 @@ impl Machine {
         options.joins_existing = self.flags.existing;
         options.names_peers = self.flags.initial != [self.index];
         options.force_new_cluster = self.flags.force;
+        options.force_without_peer_check = self.flags.skips_peer_check;
         let incarnation = Incarnation(self.rng.named("directory").number());
         let planner = Planner::new(options, incarnation, self.rng.number());
         self.process = Process::Starting(Box::new(planner));
@@ -161,10 +166,12 @@ impl Machine {
         self.data.store.crash(self.rng, true);
     }
 
-    /// Runs the planner as far as it gets. `reports` come from the peers in `--initial-cluster`.
+    /// Runs the planner as far as it gets. `reports` come from the peers in `--initial-cluster`, and
+    /// `running` has the report of each reachable machine.
     pub(crate) fn continue_startup(
         &mut self,
         reports: &[RunningCluster],
+        running: &BTreeMap<usize, PeerReport>,
         log: &mut impl FnMut(fmt::Arguments<'_>),
     ) {
         let index = self.index;
@@ -185,6 +192,10 @@ impl Machine {
                     let Some((identity, cluster)) = found else { return };
                     self.got_former_id |= own.is_none() && self.added_as != Some(identity.member);
                     planner.cluster_found(identity, cluster.clone());
+                }
+                Ok(Step::AskPeers(peers)) => {
+                    let reports = peers.iter().filter_map(|peer| running.get(&machine_of(peer)));
+                    planner.peers_reported(reports.copied().collect());
                 }
                 Ok(Step::Start(started)) => {
                     self.got_former_id &=

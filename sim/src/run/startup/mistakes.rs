@@ -4,6 +4,8 @@
 
 use std::mem;
 
+use quorate_core::startup::ErrorKind;
+
 use super::cluster::{Check, Cluster};
 use super::machine::{Flags, Process, Role};
 use super::member::DIRECTORY_CHECK;
@@ -76,6 +78,54 @@ pub(super) fn empty_quorum(cluster: &mut Cluster, members: &[usize]) -> Check {
         machine.flags = flags;
     }
     members.iter().for_each(|at| cluster.machines[*at].start(Role::Member));
+    Ok(())
+}
+
+/// Starts the member at `at` with `--force-new-cluster`, although it reaches a quorum of the
+/// others. The flag must be rejected. The operator then starts the member without it.
+pub(super) fn force_beside_quorum(cluster: &mut Cluster, at: usize, downtime: u64) -> Check {
+    rearm_force(cluster, at)?;
+    cluster.pass(downtime)?;
+    cluster.machines[at].flags.force = true;
+    cluster.machines[at].start(Role::Stale);
+    cluster.pass(1)?;
+    let machine = &mut cluster.machines[at];
+    if !matches!(&machine.process, Process::Failed(error) if error.kind == ErrorKind::NotForced) {
+        let what = format!(
+            "split brain: n{} is forced beside a running quorum, and {}; expected an error",
+            at + 1,
+            machine.process
+        );
+        return Violation::of(Invariant::ElectionSafety, what);
+    }
+    machine.flags.force = false;
+    machine.start(Role::Member);
+    Ok(())
+}
+
+/// Forces the member at `at` while it is partitioned from a quorum of the others. Once the
+/// partition has ended, they must keep running, and it must exit.
+pub(super) fn force_in_partition(cluster: &mut Cluster, at: usize) -> Check {
+    rearm_force(cluster, at)?;
+    let machine = &mut cluster.machines[at];
+    machine.partitioned = true;
+    machine.flags.force = true;
+    machine.start(Role::Outsider);
+    cluster.pass(REACTION)?;
+    cluster.machines[at].partitioned = false;
+    cluster.pass(2 * REACTION)?;
+    check_diverged(cluster, at, "a member that is forced beside a running quorum")
+}
+
+/// Starts the member once without `--force-new-cluster`, so that the flag applies, and stops it.
+fn rearm_force(cluster: &mut Cluster, at: usize) -> Check {
+    let machine = &mut cluster.machines[at];
+    machine.flags.skips_peer_check = false;
+    if mem::take(&mut machine.flags.force) {
+        machine.start(Role::Member);
+        cluster.pass(REACTION / 2)?;
+    }
+    cluster.machines[at].kill();
     Ok(())
 }
 

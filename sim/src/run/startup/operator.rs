@@ -28,6 +28,9 @@ use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
 
+/// Ticks after which members without a quorum know no leader.
+const LEADER_LOSS: u64 = 100;
+
 pub(super) struct Operator {
     cluster: Cluster,
     random: Random,
@@ -143,6 +146,15 @@ impl Operator {
                 mistakes::empty_quorum(&mut self.cluster, &members)?;
                 self.settle(None)
             }
+            (Action::ForceOutdated, _) if step.partitioned => {
+                mistakes::force_in_partition(&mut self.cluster, at)?;
+                self.remove(at, true)
+            }
+            (Action::ForceOutdated, _) => {
+                let downtime = self.random.below(2) * LEADER_LOSS;
+                mistakes::force_beside_quorum(&mut self.cluster, at, downtime)?;
+                self.settle(None)
+            }
             (Action::Force, _) => self.force(at, step.partitioned),
             (Action::Copy, _) => {
                 self.copies.insert(at, self.copy(at));
@@ -233,7 +245,7 @@ impl Operator {
         self.last_id += 1;
         let member = MemberInfo { is_learner, ..listed(at, NodeId(self.last_id)) };
         self.members.insert(at, member.clone());
-        let flags = Flags { initial: self.machines_in_use(), existing: true, force: false };
+        let flags = Flags { initial: self.machines_in_use(), existing: true, ..Flags::default() };
         let machine = &mut self.cluster.machines[at];
         (machine.data, machine.flags) = (DataDirectory::default(), flags);
         machine.added_as = Some(NodeId(member.id));
@@ -284,7 +296,8 @@ impl Operator {
         self.settle(None)
     }
 
-    /// If `lagging`, the member first misses the addition of a voter.
+    /// Forces a new cluster after the others have lost their quorum. Some of them still run. If
+    /// `lagging`, the member first misses the addition of a voter.
     fn force(&mut self, at: usize, lagging: bool) -> Check {
         if self.cluster.machines[at].flags.force {
             self.restart(at)?;
@@ -294,19 +307,28 @@ impl Operator {
             self.cluster.machines[at].partitioned = true;
             self.add(spare, false)?;
             self.cluster.pass(BACKEND_LAG)?;
-            self.cluster.machines[at].partitioned = false;
         }
         self.cluster.acknowledged = self.applied_at(at);
+        self.cluster.machines[at].kill();
+        self.cluster.machines[at].partitioned = false;
+        let mut may_survive = majority(self.voters().count()) - 1;
+        let voters: Vec<usize> = self.voters().map(|(machine, _)| *machine).collect();
         let others: Vec<usize> =
             self.members.extract_if(.., |it, _| *it != at).map(|it| it.0).collect();
         self.members.values_mut().for_each(|member| member.is_learner = false);
         for other in &others {
             self.cluster.machines[*other].role = Role::Outsider;
-            if self.random.below(2) == 0 {
+            let is_voter = voters.contains(other);
+            if self.random.below(2) == 0 || (is_voter && may_survive == 0) {
                 self.cluster.machines[*other].kill();
+            } else if is_voter {
+                may_survive -= 1;
             }
         }
         self.cluster.machines[at].flags.force = true;
+        // If a survivor has a leader or a later log, the operator insists.
+        self.cluster.machines[at].flags.skips_peer_check = true;
+        self.cluster.pass(LEADER_LOSS)?;
         self.cluster.machines[at].start(Role::Member);
         self.settle(None)?;
         others.into_iter().try_for_each(|other| self.restart_removed(other))

@@ -63,6 +63,8 @@ words! {
         MoveDir = "move-dir",
         /// Stops all members, and starts two of three initial members with empty directories.
         EmptyQuorum = "empty-quorum",
+        /// Starts it with `--force-new-cluster`, although the others have a quorum.
+        ForceOutdated = "force-outdated",
     }
 }
 
@@ -110,6 +112,7 @@ impl Action {
                 | Self::Diverge
                 | Self::MoveDir
                 | Self::EmptyQuorum
+                | Self::ForceOutdated
         )
     }
 
@@ -135,6 +138,7 @@ impl Action {
                 | Self::OldFlags
                 | Self::OldDisk
                 | Self::Force
+                | Self::ForceOutdated
                 | Self::RunCopy
                 | Self::RunCopies
                 | Self::RunOldCopy

@@ -88,6 +88,7 @@ impl Outline {
             Action::Remove | Action::Replace | Action::Diverge if is_sole_voter => {
                 "is the sole voter"
             }
+            Action::ForceOutdated if is_voter && self.voters.len() < 3 => "is part of every quorum",
             Action::LoseBackend if is_sole_voter => "is the sole voter; use `lose-any-backend`",
             Action::OldDisk | Action::RunOldCopy if !self.copied.contains(&machine) => {
                 "has no earlier `copy`"
@@ -108,6 +109,10 @@ impl Outline {
         let at = step.machine;
         match step.action {
             Action::Add | Action::AddBesideCopy | Action::Replace | Action::Diverge => {
+                self.learners.remove(&at);
+                self.voters.insert(at);
+            }
+            Action::ForceOutdated if step.partitioned => {
                 self.learners.remove(&at);
                 self.voters.insert(at);
             }
@@ -136,7 +141,8 @@ impl Outline {
             | Action::RunForcedCopy
             | Action::RunEmpty
             | Action::MoveDir
-            | Action::EmptyQuorum => {}
+            | Action::EmptyQuorum
+            | Action::ForceOutdated => {}
         }
         match step.overlap {
             Some(_) => self.unsettled.push(step),
