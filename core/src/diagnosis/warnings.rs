@@ -55,7 +55,7 @@ fn validity(cause: WarningCause) -> Duration {
     use WarningCause::*;
     Duration::from_secs(match cause {
         Overload => 10,
-        Unknown | ConnectionLimit | FileDescriptors | DuplicateProcess => 30,
+        Unknown | ConnectionLimit | FileDescriptors | DuplicateProcess | SeparateCluster => 30,
         RejectedSnapshot | ContradictingPeer => 120,
         Merge | WalSegment | HashMismatch | BackupDelete | BackupRead | BackupReport => 300,
         // A process compares the histories only once.
@@ -117,6 +117,12 @@ pub(super) fn describe(cause: WarningCause, peer: &str) -> Option<(Kind, String)
                 "has found that the keyspace of {peer} differs, but cannot raise the CORRUPT \
                  alarm; compare `ctl endpoint hashkv --cluster`"
             ),
+        ),
+        SeparateCluster => (
+            Kind::Identity,
+            "is a cluster of its own, but its --initial-cluster lists a member of a separate \
+             cluster; correct that flag, and give no client the endpoints of both"
+                .into(),
         ),
         BackupFork => (
             Kind::Backup,

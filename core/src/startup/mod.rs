@@ -52,6 +52,7 @@ mod recovery;
 mod report;
 mod roster;
 mod search;
+mod separation;
 mod standing;
 mod wal_repair;
 
@@ -75,6 +76,7 @@ pub use recovery::{check_consistency, start};
 pub use report::{ErrorKind, Notice, StartError};
 pub use roster::{Earlier, Introduction, Known, LogLost, RejectReason, Rejection, Roster, Status};
 pub use search::{RunningCluster, Search, SearchStep};
+pub use separation::{Separation, SeparationCheck};
 pub(crate) use standing::PROOF_TIMEOUTS;
 pub use standing::{Leadership, Standing};
 

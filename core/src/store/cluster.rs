@@ -73,6 +73,10 @@ impl Cluster {
         self.removed.contains(&id)
     }
 
+    pub(crate) fn has_removed_any(&self) -> bool {
+        !self.removed.is_empty()
+    }
+
     /// Whether a member is being removed.
     pub(crate) fn is_leaving(&self, id: NodeId) -> bool {
         self.leaving.iter().any(|(leaving, _)| *leaving == id)

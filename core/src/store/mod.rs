@@ -228,6 +228,12 @@ impl Store {
         self.cluster.has_removed(member)
     }
 
+    /// Whether any member has ever been removed.
+    #[must_use]
+    pub fn has_removed_any(&self) -> bool {
+        self.cluster.has_removed_any()
+    }
+
     /// Returns the members that a CORRUPT alarm names.
     pub fn corrupt_members(&self) -> impl Iterator<Item = NodeId> {
         self.alarms(AlarmType::Corrupt.into()).into_iter().map(|alarm| NodeId(alarm.member_id))

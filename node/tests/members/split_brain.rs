@@ -218,3 +218,57 @@ async fn the_latest_survivor_can_be_forced_while_an_outdated_one_runs() {
     assert_eq!(forced.client().await.get("order").await.unwrap().as_deref(), Some("paid"));
     assert!(members[1].wait_for_exit().success(), "{}", members[1].log());
 }
+
+/// Configures two members, and returns them with flags that list only themselves, and the flag that
+/// lists both.
+fn separate_members() -> (Vec<Server>, String) {
+    let members = Server::cluster(2);
+    let both = members[0].bootstrap_flags().find(|it| it.starts_with("--initial-cluster="));
+    let both = both.unwrap().to_owned();
+    let alone = |(n, member): (usize, Server)| {
+        let flag = format!("--initial-cluster=m{n}={}", member.peer_url);
+        member.with_instead(&flag)
+    };
+    (members.into_iter().enumerate().map(alone).collect(), both)
+}
+
+#[test]
+fn a_member_that_has_always_been_alone_exits_beside_a_listed_cluster() {
+    let (mut members, both) = separate_members();
+    start_all(&mut members);
+    members.iter_mut().for_each(Server::kill);
+    let second = members.remove(1).with_instead(&both);
+    let mut first = members.remove(0).with_instead(&both);
+    // A listed peer that is down is no evidence.
+    first.run();
+    let (code, error) = second.run_expecting_failure();
+    assert!(code == Some(1) && error.contains("serves the separate cluster"), "{error}");
+    assert!(error.contains("First save this member's data: `quorate utl snapshot save"), "{error}");
+    assert_eq!(first.get("/health").0, 200);
+
+    let alone = format!("--initial-cluster=m1={}", second.peer_url);
+    let mut second = second.with_instead(&alone);
+    second.run();
+    assert_eq!(first.wait_for_exit().code(), Some(1), "{}", first.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shrunk_member_only_reports_a_separate_cluster_at_a_former_peer() {
+    let mut members = Server::cluster(2);
+    start_all(&mut members);
+    let removed = id_of(&members[1]).await;
+    ctl(&members[..1], &format!("member remove {removed}"));
+    members[1].wait_for_exit();
+    fs::remove_dir_all(&members[1].data).unwrap();
+    let alone = format!("--initial-cluster=m1={}", members[1].peer_url);
+    let mut other = members.remove(1).with_instead(&alone).with("--initial-cluster-token=other");
+    other.run();
+    members[0].stop("TERM");
+    members[0].run();
+    wait("the mismatch", || {
+        let mut status = quorate();
+        status.args(["ctl", "--endpoints", &members[0].client_url, "status"]);
+        run_to_exit(status).1.contains("lists a member of a separate cluster").then_some(())
+    });
+    put_with_retry(&members[0].client().await, "later", "value").await;
+}

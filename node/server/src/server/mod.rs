@@ -20,6 +20,7 @@ use std::time::Duration;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Settings;
+use quorate_common::url::Url;
 use quorate_common::{descriptors, systemd};
 use quorate_core::limits;
 use quorate_core::maintenance::HashCheckSchedule;
@@ -54,6 +55,7 @@ use crate::startup::load::load_or_bootstrap;
 use crate::startup::peers::ConfiguredPeers;
 use crate::startup::publish::{publish, resign};
 use crate::startup::security::Security;
+use crate::startup::separation::ListedPeers;
 use crate::startup::waiting::StartupListeners;
 use crate::startup::{self, existing};
 use crate::transport::sockets::{Addresses, Ports, Runtimes};
@@ -121,10 +123,20 @@ fn serve(
 ) -> Result<(), Error> {
     let listeners = StartupListeners { ports: &ports, runtimes, config, security: &security };
     let others = ConfiguredPeers { listeners, supervisor, migration: data.migration() };
-    let state = match load_or_bootstrap(config, data, &others) {
-        Err(_) if supervisor.phase() == Phase::Stopping => return Ok(()),
-        state => state.or_kind(ErrorKind::Startup)?,
+    let load = || {
+        let state = load_or_bootstrap(config, data, &others)?;
+        let listed = ListedPeers::new(config, &state.started);
+        if let Some(listed) = &listed {
+            listed.check_at_startup(&state.started, &state.directory.advice, &others)?;
+        }
+        Ok::<_, Error>((state, listed))
     };
+    let (state, listed) = match load() {
+        Err(_) if supervisor.phase() == Phase::Stopping => return Ok(()),
+        loaded => loaded.or_kind(ErrorKind::Startup)?,
+    };
+    let needs_tls = listed.iter().flat_map(|listed| &listed.urls).any(Url::is_secure);
+    let listed_dialer = others.listeners.dialer(needs_tls)?;
     let version = state.started.store.version();
     startup::announce::identity(state.started.wal.identity, &state.started.members, version);
     let own = state.started.wal.identity.member;
@@ -154,6 +166,9 @@ fn serve(
     let cleanup = Cleanup::new(Arc::clone(&member), Fence::of(data.root()));
     let publish = publish(Arc::clone(&member), Arc::clone(supervisor), config.clone());
     runtimes.peers.spawn(critical(exit_when_rejected(Arc::clone(&member))));
+    if let Some(listed) = listed {
+        runtimes.peers.spawn(critical(listed.follow(Arc::clone(&member), listed_dialer)));
+    }
     let acceptor = OnceJoined::default();
     let (joining, others) = (Arc::clone(&member), Arc::clone(&peers));
     let (once_joined, checks) = (Arc::clone(&acceptor), config.compared);

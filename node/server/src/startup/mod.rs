@@ -8,6 +8,7 @@
 //!   own_urls.rs            finds this member in a member list
 //!   waiting.rs             what clients get while a startup waits for peers
 //!   ignored_flags.rs       logs the flags that the data overrides
+//!   separation.rs          asks the peers that a single member's flags list
 //!   join.rs                drives the admission
 //!   publish.rs             publishes name and URLs; transfers leadership before an exit
 //!   restored.rs            makes a data directory from a backup
@@ -28,6 +29,7 @@ pub(crate) mod peers;
 pub(crate) mod publish;
 pub(crate) mod restored;
 pub(crate) mod security;
+pub(crate) mod separation;
 #[cfg(test)]
 mod tests;
 pub(crate) mod waiting;

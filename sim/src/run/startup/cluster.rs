@@ -8,7 +8,9 @@ use std::{fmt, mem};
 use bytes::Bytes;
 use quorate_core::link::ConnectionId;
 use quorate_core::member::{DirectoryState, Input};
-use quorate_core::startup::{self, AdmissionState, JoinReply, PeerReport, RunningCluster};
+use quorate_core::startup::{
+    self, AdmissionState, JoinReply, PeerReport, RunningCluster, Separation,
+};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Identity;
 
@@ -68,6 +70,7 @@ impl Cluster {
             self.silent.retain(|_, since| self.now < *since + MAX_SILENCE);
             for at in 0..self.machines.len() {
                 self.continue_startup(at);
+                self.check_separation(at);
                 self.follow_voters(at);
                 self.send_join_requests(at);
                 connections::tick(self, at);
@@ -130,6 +133,19 @@ impl Cluster {
         self.machines[at].continue_startup(&reports, &running, &mut |line| {
             self.trace.event(self.now, format_args!("n{} {line}", at + 1));
         });
+    }
+
+    /// A member that is alone asks the other peers in its `--initial-cluster`.
+    fn check_separation(&mut self, at: usize) {
+        let machine = &self.machines[at];
+        let Some(member) = machine.member() else { return };
+        let Some(check) = member.separation else { return };
+        let listed = machine.flags.initial.iter().filter(|to| **to != machine.index);
+        let mut reports = listed.filter_map(|to| self.report(at, *to));
+        if reports.any(|report| check.evaluate(&report, &member.store) == Some(Separation::Exit)) {
+            self.machines[at].process = Process::Exited("it lists a separate cluster");
+            self.log(format_args!("n{} exits: it lists a separate cluster", at + 1));
+        }
     }
 
     /// As in the server, an added member requests the voters once a second until it has joined.

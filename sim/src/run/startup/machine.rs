@@ -6,7 +6,7 @@ use std::fmt;
 use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::startup::{
     Area, Incarnation, Operation, Options, PeerReport, Planner, Rejection, RunningCluster,
-    StartError, Step,
+    SeparationCheck, StartError, Step,
 };
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::version::Release;
@@ -100,6 +100,11 @@ impl Flags {
     /// The flags that bootstrap a cluster on the first `count` machines.
     pub(crate) fn bootstrap(count: usize) -> Self {
         Self { initial: (0..count).collect(), ..Self::default() }
+    }
+
+    /// The flags that bootstrap a cluster on one machine.
+    pub(crate) fn alone(machine: usize) -> Self {
+        Self { initial: vec![machine], ..Self::default() }
     }
 
     /// As in the server, equal flags give equal IDs.
@@ -200,8 +205,12 @@ impl Machine {
                 Ok(Step::Start(started)) => {
                     self.got_former_id &=
                         self.flags.existing && self.added_as != Some(started.wal.identity.member);
-                    let member =
-                        Member::new(*started, self.rng.number().max(1), self.trailing_entries);
+                    let bootstrapped = Flags::alone(index).identity(index);
+                    let has_inherited_data =
+                        started.wal.identity != bootstrapped || self.flags.force;
+                    let separation = SeparationCheck::new(&started, has_inherited_data);
+                    let boot = self.rng.number().max(1);
+                    let member = Member::new(*started, boot, self.trailing_entries, separation);
                     log(format_args!(
                         "starts as member {}: {:?}",
                         member.identity.member,

@@ -17,7 +17,9 @@ use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::{self, RequestLimits, RequestOutcome};
 use quorate_core::snap::{SnapshotFiles, SnapshotSpace, SnapshotTask};
 use quorate_core::snapshotter::Snapshotter;
-use quorate_core::startup::{Admission, AdmissionState, Operation, PeerProcesses, Started};
+use quorate_core::startup::{
+    Admission, AdmissionState, Operation, PeerProcesses, SeparationCheck, Started,
+};
 use quorate_core::store::{FULL_BATCH_BYTES, Image, Store, Values};
 use quorate_core::types::{NodeId, RequestId, Seconds, Ticks};
 use quorate_core::wal::{Identity, Wal};
@@ -36,6 +38,7 @@ pub(super) struct Member {
     /// Unique among all processes of a run.
     pub boot: u64,
     pub admission: Admission,
+    pub separation: Option<SeparationCheck>,
     pub processes: PeerProcesses,
     pub connections: BTreeMap<(NodeId, ConnectionId), Remote>,
     pub consensus: Consensus,
@@ -78,7 +81,12 @@ pub(super) struct Remote {
 }
 
 impl Member {
-    pub(crate) fn new(mut started: Started, boot: u64, trailing_entries: u64) -> Self {
+    pub(crate) fn new(
+        mut started: Started,
+        boot: u64,
+        trailing_entries: u64,
+        separation: Option<SeparationCheck>,
+    ) -> Self {
         let identity = started.wal.identity;
         let admission = Admission::new(&started, TimeoutScale::default());
         let processes = PeerProcesses::new(&started, TimeoutScale::default());
@@ -94,6 +102,7 @@ impl Member {
             identity,
             boot,
             admission,
+            separation,
             processes,
             connections: BTreeMap::new(),
             consensus: Consensus::new(consensus.expect("the planner checked WAL and backend")),

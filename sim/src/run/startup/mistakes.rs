@@ -11,6 +11,7 @@ use super::machine::{Flags, Process, Role};
 use super::member::DIRECTORY_CHECK;
 use super::stale::check_stays_rejected;
 use crate::base::violation::{Invariant, Violation};
+use crate::env::data_directory::DataDirectory;
 
 /// Ticks in which the members must have reacted: ten election timeouts.
 const REACTION: u64 = 200;
@@ -115,6 +116,22 @@ pub(super) fn force_in_partition(cluster: &mut Cluster, at: usize) -> Check {
     cluster.machines[at].partitioned = false;
     cluster.pass(2 * REACTION)?;
     check_diverged(cluster, at, "a member that is forced beside a running quorum")
+}
+
+/// Bootstraps a cluster on the spare machine `at`, and restarts it with flags that also list the
+/// `members`. It must not serve beside them.
+pub(super) fn list_peers_late(cluster: &mut Cluster, at: usize, members: &[usize]) -> Check {
+    let machine = &mut cluster.machines[at];
+    machine.data = DataDirectory::default();
+    machine.flags = Flags::alone(at);
+    machine.start(Role::Outsider);
+    cluster.pass(REACTION / 2)?;
+    let machine = &mut cluster.machines[at];
+    machine.flags.initial.extend(members);
+    machine.start(Role::Stale);
+    cluster.pass(REACTION / 2)?;
+    cluster.machines[at].kill();
+    Ok(())
 }
 
 /// Starts the member once without `--force-new-cluster`, so that the flag applies, and stops it.

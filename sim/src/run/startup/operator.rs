@@ -155,6 +155,15 @@ impl Operator {
                 mistakes::force_beside_quorum(&mut self.cluster, at, downtime)?;
                 self.settle(None)
             }
+            (Action::LateFlags, _) => {
+                let members = self.machines_in_use();
+                if self.member(members[0]).identity.cluster == Flags::alone(at).identity(at).cluster
+                {
+                    return self.skip("the cluster began on that machine");
+                }
+                mistakes::list_peers_late(&mut self.cluster, at, &members)?;
+                self.settle(None)
+            }
             (Action::Force, _) => self.force(at, step.partitioned),
             (Action::Copy, _) => {
                 self.copies.insert(at, self.copy(at));
@@ -214,7 +223,7 @@ impl Operator {
         self.cluster.machines.iter_mut().for_each(|machine| machine.process = Process::Down);
         let mut others = mem::take(&mut self.members).into_iter().filter(|(at, _)| *at != first);
         let backup = self.recent_backup.take().expect("a backup precedes the loss");
-        self.restore(backup, &Flags { initial: vec![first], ..Flags::default() })?;
+        self.restore(backup, &Flags::alone(first))?;
         others.try_for_each(|(at, member)| self.add(at, member.is_learner))
     }
 

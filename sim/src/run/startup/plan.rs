@@ -65,6 +65,8 @@ words! {
         EmptyQuorum = "empty-quorum",
         /// Starts it with `--force-new-cluster`, although the others have a quorum.
         ForceOutdated = "force-outdated",
+        /// Bootstraps a cluster of its own, and restarts it with flags that list the members.
+        LateFlags = "late-flags",
     }
 }
 
@@ -112,6 +114,7 @@ impl Action {
                 | Self::Diverge
                 | Self::MoveDir
                 | Self::EmptyQuorum
+                | Self::LateFlags
                 | Self::ForceOutdated
         )
     }

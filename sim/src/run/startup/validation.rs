@@ -82,8 +82,12 @@ impl Outline {
                 return None;
             }
             Action::Add if is_voter => "is already a voter",
-            Action::AddLearner | Action::AddBesideCopy if is_member => "is already a member",
-            Action::Add | Action::AddLearner | Action::AddBesideCopy => return None,
+            Action::AddLearner | Action::AddBesideCopy | Action::LateFlags if is_member => {
+                "is already a member"
+            }
+            Action::Add | Action::AddLearner | Action::AddBesideCopy | Action::LateFlags => {
+                return None;
+            }
             _ if !is_member => "is not a member",
             Action::Remove | Action::Replace | Action::Diverge if is_sole_voter => {
                 "is the sole voter"
@@ -142,7 +146,8 @@ impl Outline {
             | Action::RunEmpty
             | Action::MoveDir
             | Action::EmptyQuorum
-            | Action::ForceOutdated => {}
+            | Action::ForceOutdated
+            | Action::LateFlags => {}
         }
         match step.overlap {
             Some(_) => self.unsettled.push(step),
