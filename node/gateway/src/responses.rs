@@ -15,10 +15,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    CONTENT_TYPE,
-};
+use http::header::{ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, CONTENT_TYPE};
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body as HttpBody, Frame};
@@ -88,15 +85,14 @@ pub(crate) async fn transcode(
     )
 }
 
-/// Builds a JSON response, whose body may be streamed. It allows all origins, as etcd does unless
-/// `--cors` restricts them.
+/// Builds a JSON response, whose body may be streamed. It has etcd's CORS headers, except the
+/// allowed origin, which the listener adds.
 pub fn json_response(status: StatusCode, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     for (name, value) in [
         (CONTENT_TYPE, "application/json"),
         (ACCESS_CONTROL_ALLOW_METHODS, "POST, GET, OPTIONS, PUT, DELETE"),
-        (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
         (ACCESS_CONTROL_ALLOW_HEADERS, "accept, content-type, authorization"),
     ] {
         response.headers_mut().insert(name, HeaderValue::from_static(value));

@@ -71,6 +71,7 @@ pub fn run(config: &ProxyConfig) -> Result<(), String> {
         sync_interval: Some(config.refresh.max(PAUSE)),
         is_readonly: config.is_readonly,
         forwards_http: true,
+        origins: config.origins.clone(),
         ..Config::plain(listen, tls.transpose()?, members, (limits, MAX_MESSAGE_BYTES))
     })
 }

@@ -200,7 +200,11 @@ fn client_certificates_authenticate_except_from_web_pages() {
         assert!(read("YS8x", version).starts_with("{\"header\""), "{}", read("YS8x", version));
         assert!(read("eg==", version).contains("permission denied"));
     }
-    assert!(read("YS8x", "-H 'Origin: http://evil.example'").contains("user name is empty"));
+    for version in ["--http1.1", "--http2"] {
+        let from = |origin: &str| read("YS8x", &format!("{version} -H 'Origin: {origin}'"));
+        assert!(from(&secured.url(0)).contains("user name is empty"));
+        assert!(from("https://evil.example").contains("--cors"));
+    }
 }
 
 #[test]

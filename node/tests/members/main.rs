@@ -26,6 +26,7 @@
 //! | `locks`, `locks_over_json` | the Lock and Election services, over gRPC and HTTP |
 //! | `range_stream` | streamed ranges |
 //! | `gateway` | JSON over HTTP, as `curl` and browsers send it |
+//! | `origins` | the web pages that may use each port |
 //! | `v2` | the v2 API, compared with etcd and used by its old client |
 //! | `proxies`, `proxy_*` | the gateway and the gRPC proxy, including isolation between clients |
 //! | `health`, `slow` | health probes; warnings about slow operations |
@@ -114,6 +115,7 @@ mod metrics;
 mod migration;
 mod operations;
 mod options;
+mod origins;
 mod patroni;
 mod peers;
 mod profile;

@@ -237,17 +237,6 @@ fn wal_of_an_earlier_cluster_with_the_same_flags_is_rejected() {
 }
 
 #[test]
-fn cors_allows_only_the_listed_origins() {
-    let mut server = Server::single().with("--cors=https://a.example,https://b.example");
-    server.run();
-    let allowed = |origin: &str| {
-        let response = get_version(&server, &format!("Host: x\r\nOrigin: {origin}"));
-        response.to_lowercase().contains(&format!("access-control-allow-origin: {origin}"))
-    };
-    assert!(allowed("https://b.example") && !allowed("https://c.example"));
-}
-
-#[test]
 fn log_defaults_to_etcd_json_without_a_terminal() {
     // An empty value unsets the flag.
     let mut server = Server::single().with_instead("--log-format=");

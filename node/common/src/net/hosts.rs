@@ -7,6 +7,7 @@
 //! reads local data for it. The `Host` header reveals this. As in etcd, only HTTP/1 without TLS is
 //! checked: with TLS the certificate proves the name, and browsers do not use gRPC.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -40,14 +41,12 @@ impl Hosts {
         if self.0.is_empty() || request.version() == Version::HTTP_2 {
             return None;
         }
-        let header = request.headers().get(HOST).map(HeaderValue::as_bytes).unwrap_or_default();
-        let header = String::from_utf8_lossy(header);
-        let host = without_port(request.uri().authority().map_or(&*header, |it| it.as_str()));
+        let authority = authority(request);
+        let host = without_port(&authority);
         if self.0.iter().any(|name| name == host) {
             return None;
         }
-        // The maximum length of a DNS name.
-        let host = &host[..host.floor_char_boundary(255)];
+        let host = shortened(host);
         if let Some(others) = self.1.line() {
             tracing::warn!(
                 host,
@@ -72,8 +71,23 @@ impl Hosts {
     }
 }
 
-fn without_port(text: &str) -> &str {
+/// Returns the host and port that a request names, or an empty string.
+pub(super) fn authority<B>(request: &Request<B>) -> Cow<'_, str> {
+    if let Some(authority) = request.uri().authority() {
+        return authority.as_str().into();
+    }
+    let header = request.headers().get(HOST).map(HeaderValue::as_bytes);
+    String::from_utf8_lossy(header.unwrap_or_default())
+}
+
+/// Truncates a client's text for a message, to the maximum length of a DNS name.
+pub(super) fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(255)]
+}
+
+pub(super) fn without_port(text: &str) -> &str {
     match text.rsplit_once(':') {
+        Some(_) if text.ends_with(']') => text.trim_matches(['[', ']']),
         Some((host, _)) if host.ends_with(']') => host.trim_matches(['[', ']']),
         Some((host, _)) if !host.contains(':') => host,
         Some(_) | None => text,

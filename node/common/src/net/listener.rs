@@ -33,6 +33,7 @@ use super::connections::{Connections, Slot};
 use super::executor::{self, InConnection};
 use super::handshake::{Accepts, Handshake};
 use super::hosts::Hosts;
+use super::origins::{Arrival, Origins};
 use super::remote::Remote;
 use super::traffic::Flow;
 use super::wire::Wire;
@@ -89,6 +90,8 @@ pub struct Settings {
     pub http2: Http2,
     /// The accepted `Host` values for requests without TLS.
     pub hosts: Hosts,
+    /// The web pages that may send requests.
+    pub origins: Origins,
 }
 
 /// The limits of an HTTP/2 connection.
@@ -220,10 +223,7 @@ impl Port {
 
 impl Listener {
     fn address(&self) -> Option<SocketAddr> {
-        match &*self.socket {
-            Socket::Tcp(socket) => socket.local_addr().ok(),
-            Socket::Unix(_) => None,
-        }
+        self.socket.address()
     }
 
     /// Binds `[::]` on the same port if this listens on `0.0.0.0`, which includes IPv6 in etcd.
@@ -288,6 +288,13 @@ fn bind_error_message(
 }
 
 impl Socket {
+    fn address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(socket) => socket.local_addr().ok(),
+            Self::Unix(_) => None,
+        }
+    }
+
     async fn accept(&self) -> io::Result<Stream> {
         Ok(match self {
             Self::Tcp(listener) => Stream::Tcp(listener.accept().await?.0),
@@ -303,6 +310,8 @@ async fn accept(
     (mut stop, grace_period): (watch::Receiver<bool>, Duration),
 ) {
     let open = GracefulShutdown::new();
+    let is_loopback = listener.address().is_some_and(|it| it.ip().to_canonical().is_loopback());
+    let plain = if is_loopback { Arrival::Loopback } else { Arrival::Plain };
     loop {
         connections.wait_for_closing().await;
         let accepted = tokio::select! {
@@ -317,7 +326,9 @@ async fn accept(
                     let (handshake, watcher) = (Arc::clone(&handshake), open.watcher());
                     let serve = async move {
                         if let Some(stream) = establish(stream, &handshake).await {
-                            serve_connection((stream, slot), handler, settings, watcher).await;
+                            let arrival = if stream.is_encrypted() { Arrival::Tls } else { plain };
+                            serve_connection((stream, slot), arrival, handler, settings, watcher)
+                                .await;
                         }
                     };
                     connections.serve(number, || tokio::spawn(serve).abort_handle());
@@ -354,8 +365,9 @@ async fn establish(stream: Stream, handshake: &Handshake) -> Option<Stream> {
 
 async fn serve_connection(
     (stream, slot): (Stream, Slot),
+    arrival: Arrival,
     handler: impl Handler,
-    Settings { metrics, http2, hosts, .. }: Settings,
+    Settings { metrics, http2, hosts, origins, .. }: Settings,
     watcher: Watcher,
 ) {
     let hosts = if stream.is_encrypted() { Hosts::default() } else { hosts };
@@ -371,13 +383,18 @@ async fn serve_connection(
     let service = hyper::service::service_fn(move |request| {
         let (pending, flow) = (responses.begin(&request), flows.next_request());
         let serving = (request.version() != Version::HTTP_2).then(|| flows.serve_http1());
-        let response = match hosts.refusal(&request) {
-            None => Ok(handler.handle(request, &remote, flow)),
+        let admitted = match hosts.refusal(&request) {
+            None => origins.admit(&request, arrival),
             Some(rejection) => Err(rejection),
         };
+        let response = admitted.map(|readers| (handler.handle(request, &remote, flow), readers));
         async move {
             let response = match response {
-                Ok(response) => response.await.unwrap_or_else(|never| match never {}),
+                Ok((response, readers)) => {
+                    let Ok(mut response) = response.await;
+                    readers.allow(response.headers_mut());
+                    response
+                }
                 Err(rejection) => *rejection,
             };
             if response.extensions().get::<Unprocessed>().is_some() {

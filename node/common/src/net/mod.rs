@@ -8,6 +8,7 @@ mod handshake;
 mod header_timeout;
 pub mod hosts;
 pub mod listener;
+pub mod origins;
 pub mod remote;
 pub mod tcp;
 pub mod traffic;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, HOST, TRANSFER_ENCODING};
+use http::header::{CONNECTION, HOST, ORIGIN, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::{Body as HttpBody, Incoming};
@@ -148,10 +148,20 @@ impl HttpEndpoints {
             http1::handshake(stream).await.map_err(|error| error.to_string())?;
         // The task exits once the response is read or dropped.
         tokio::spawn(connection);
-        let host = Url::of_endpoint(&address, false)?.authority();
-        let host = HeaderValue::try_from(host).map_err(|error| error.to_string())?;
+        let member = Url::of_endpoint(&address, false)?;
+        let header = |text: String| HeaderValue::try_from(text).map_err(|error| error.to_string());
         HOP_BY_HOP_HEADERS.iter().for_each(|name| drop(request.headers_mut().remove(name)));
-        request.headers_mut().insert(HOST, host);
+        request.headers_mut().insert(HOST, header(member.authority())?);
+        // The listener has admitted the origin. The member must still see that a web page has sent
+        // the request, because a certificate does not authenticate such a request.
+        if let Some(origin) = request.headers_mut().get_mut(ORIGIN) {
+            let scheme = if member.is_secure() { "https" } else { "http" };
+            *origin = header(format!("{scheme}://{}", member.authority()))?;
+        }
+        // The proxy's host in the URI would take precedence over `Host`.
+        if let Some(path) = request.uri().path_and_query().cloned() {
+            *request.uri_mut() = path.into();
+        }
         *request.version_mut() = Version::HTTP_11;
         sender.send_request(request).await.map_err(|error| error.to_string())
     }

@@ -13,6 +13,7 @@ use quorate_client::settings::Settings;
 use quorate_common::command_line::list_item;
 use quorate_common::go::{parse_bool, parse_duration};
 use quorate_common::net::listener::Http2;
+use quorate_common::net::origins::Origins;
 use quorate_common::tls::flags::{pair, suites, versions};
 use quorate_common::tls::generated::load_or_make;
 use quorate_common::tls::{Options, Pair};
@@ -68,6 +69,12 @@ pub(crate) struct GrpcProxyFlags {
     /// Prefix to add to all keys in client requests
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     namespace: String,
+    /// Origins of other sites whose web pages may send requests (CORS); * allows all, as etcd does
+    #[arg(long, value_name = "ORIGINS", value_delimiter = ',', value_parser = list_item)]
+    cors: Vec<String>,
+    /// Host names that a web page may use without TLS, besides localhost and the advertised one
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = list_item)]
+    host_whitelist: Vec<String>,
     /// Serve CPU profiles at /debug/pprof/profile
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
@@ -174,6 +181,8 @@ pub(crate) struct Config {
     pub listen_metrics: Vec<Url>,
     /// The TLS options for client connections.
     pub tls: Option<Options>,
+    /// The web pages that may send requests.
+    pub origins: Origins,
     /// How members are reached.
     pub members: Settings,
     /// The size limits for messages to and from members.
@@ -220,6 +229,7 @@ impl Config {
             listen,
             listen_metrics: Vec::new(),
             tls,
+            origins: Origins::default(),
             members,
             messages: MessageLimits { send: max_message_bytes, receive: usize::MAX },
             http: Http { limits, max_message_bytes },
@@ -263,7 +273,9 @@ impl GrpcProxyFlags {
         let max_message_bytes = DEFAULT_MAX_MESSAGE_BYTES
             .max(self.max_send_bytes.saturating_add(RequestLimits::OVERHEAD));
         let members = self.members()?;
+        let advertised = Url::of_endpoint(&self.advertise_client_url, false).ok();
         Ok(Config {
+            origins: Origins::new(&self.cors, &self.host_whitelist, &advertised),
             listen_metrics: self.metrics_addr.iter().cloned().collect(),
             messages: MessageLimits { send: self.max_send_bytes, receive: self.max_recv_bytes },
             registered: ResolverConfig {

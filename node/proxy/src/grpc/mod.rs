@@ -166,8 +166,13 @@ async fn serve(config: Config) -> Result<(), String> {
     let connections = limits::Connections::of_clients(descriptors::shares().clients);
     let connections = Connections::new("clients", connections);
     let shutdown = (stopped, SHUTDOWN_TIMEOUT);
-    let settings =
-        Settings { metrics: None, tls, http2: config.http.limits, hosts: Hosts::default() };
+    let settings = Settings {
+        metrics: None,
+        tls,
+        http2: config.http.limits,
+        hosts: Hosts::default(),
+        origins: config.origins.clone(),
+    };
     let http = HttpPort::new(&proxy, config.profiles, config.forwards_http);
     let metrics_server =
         metrics.serve(http.clone(), Arc::clone(&connections), settings.clone(), shutdown.clone());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream;
+use http::header::ORIGIN;
 use http::uri::PathAndQuery;
 use http::{Request, Response, Version};
 use hyper::body::Incoming;
@@ -196,6 +197,8 @@ impl Proxy {
         }
         let limit = self.max_message_bytes;
         let (mut head, body) = request.into_parts();
+        // The listener has admitted the origin, which the member would compare with its own host.
+        head.headers.remove(ORIGIN);
         let takes_stream = STREAMS.contains(&path.path());
         let (body, share) = self.request_budget.for_flow(flow).receive(
             &mut head.headers,

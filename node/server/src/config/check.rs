@@ -29,6 +29,7 @@ pub(crate) fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Conf
     let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
     check_times(heartbeat, election)?;
     notices.extend(check_request_bytes(flags.max_request_bytes));
+    let origins = flags.origins();
     let advertise_peer = flags.initial_advertise_peer_urls;
     let has_initial_cluster = flags.initial_cluster.is_some();
     let initial_members = match &flags.initial_cluster {
@@ -107,7 +108,7 @@ pub(crate) fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Conf
         },
         workers: flags.workers.map_or_else(default_workers, usize::from),
         hosts: Hosts::new(flags.host_whitelist),
-        origins: flags.cors.into_iter().filter(|origin| origin != "*").collect(),
+        origins,
         slow: flags.log.thresholds(),
         log_requests: flags.log.log_requests,
         log: flags.log.check()?,

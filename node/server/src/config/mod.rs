@@ -50,6 +50,7 @@ use quorate_common::go::parse_duration;
 use quorate_common::logging::LogConfig;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Http2;
+use quorate_common::net::origins::Origins;
 use quorate_common::url::Url;
 use quorate_core::request::{MAX_REQUEST_BYTES, MAX_TXN_OPS, RequestLimits};
 use quorate_core::types::Ticks;
@@ -192,11 +193,12 @@ struct Flags {
     /// Time to wait for a client to acknowledge a keepalive ping
     #[arg(long, default_value = "20s", value_name = "DURATION", value_parser = parse_duration)]
     grpc_keepalive_timeout: Duration,
-    /// Origins allowed to use the HTTP endpoints and the JSON gateway (CORS); * allows all
+    /// Origins of other sites whose web pages may send requests (CORS); * allows all, as etcd does
     #[arg(long, value_name = "ORIGINS", value_delimiter = ',', action = ArgAction::Set,
-        default_value = "*", help_heading = SECURITY)]
+        help_heading = SECURITY)]
     cors: Vec<String>,
-    /// Host header values allowed in plain HTTP requests; * allows all
+    /// Host header values allowed in plain HTTP requests; * allows all, but a web page may use a
+    /// host name only if it is listed or advertised
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set,
         default_value = "*", help_heading = SECURITY)]
     host_whitelist: Vec<String>,
@@ -316,8 +318,8 @@ pub struct Config {
     pub http2: Http2,
     /// The number of threads that serve client connections.
     pub workers: usize,
-    /// The allowed CORS origins. An empty list allows all.
-    pub origins: Vec<String>,
+    /// The web pages that may send requests.
+    pub origins: Origins,
     /// The allowed `Host` headers for plain HTTP requests.
     pub hosts: Hosts,
     /// The level, format and destinations of log output.
@@ -394,6 +396,14 @@ pub fn read(args: &[OsString], variables: &[(OsString, OsString)]) -> Result<Tas
     notices.extend(unused::check(&matches).map_err(invalid)?);
     let task = if flags.membership.migrate_dry_run { Task::CheckMigration } else { Task::Serve };
     Ok(task(Box::new(check::check(flags, notices).map_err(invalid)?)))
+}
+
+impl Flags {
+    /// Returns the web pages that may use the member or the proxy.
+    fn origins(&self) -> Origins {
+        let advertised = self.advertise_client_urls.iter().chain(&self.initial_advertise_peer_urls);
+        Origins::new(&self.cors, &self.host_whitelist, advertised)
+    }
 }
 
 /// Returns the definitions of all flags, including those without effect.

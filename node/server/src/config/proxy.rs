@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use quorate_common::logging::LogConfig;
+use quorate_common::net::origins::Origins;
 use quorate_common::url::Url;
 
 use super::check::parse_initial_cluster;
@@ -24,6 +25,8 @@ pub struct ProxyConfig {
     pub listen: Vec<Url>,
     /// The peer URLs from `--initial-cluster`.
     pub peers: Vec<Url>,
+    /// The web pages that may send requests.
+    pub origins: Origins,
     /// TLS for connections from clients.
     pub client_tls: PortTls,
     /// TLS for connections to members.
@@ -77,6 +80,7 @@ pub(crate) fn check(
         return Err(UsageError::new("--proxy needs --initial-cluster to locate the members"));
     };
     let peers: Vec<Url> = parse_initial_cluster(cluster)?.into_values().flatten().collect();
+    let origins = flags.origins();
     let mut listen = flags.listen_client_urls;
     listen.extend(flags.listen_client_http_urls);
     let (client_tls, peer_tls) = flags.tls.check(&listen, &[])?;
@@ -88,6 +92,7 @@ pub(crate) fn check(
         is_readonly: mode(matches).unwrap_or_default(),
         listen,
         peers,
+        origins,
         client_tls,
         peer_tls,
         allows_common_name,

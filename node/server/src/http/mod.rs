@@ -8,8 +8,8 @@ pub(crate) mod v2;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, ORIGIN};
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use http::header::ALLOW;
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use quorate_common::http::cmdline::{self, CMDLINE, cmdline};
 use quorate_common::http::profile::{PROFILE, profile};
 use quorate_common::http::response::{JSON, METRICS, NOT_FOUND, TEXT, text, values, with_type};
@@ -37,8 +37,6 @@ pub(crate) struct HttpEndpoints {
     pub member: Arc<Member>,
     /// The peer links, for metrics.
     pub peers: Arc<Peers>,
-    /// The allowed CORS origins. An empty list allows all.
-    pub origins: Vec<String>,
     /// Whether to serve profiles.
     pub enable_pprof: bool,
 }
@@ -72,18 +70,7 @@ impl HttpEndpoints {
         if method == Method::HEAD {
             *response.body_mut() = Body::empty();
         }
-        self.restrict_cors(request.headers().get(ORIGIN), response.headers_mut());
         response
-    }
-
-    /// Restricts the response's CORS header to the allowed origins.
-    pub(crate) fn restrict_cors(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
-        restrict_cors(&self.origins, origin, response);
-    }
-
-    /// Whether CORS allows `origin`.
-    pub(crate) fn allows_origin(&self, origin: &HeaderValue) -> bool {
-        allows_origin(&self.origins, origin)
     }
 
     /// Serves etcd's `/debug/vars`, except the Go runtime's variables. Unlike in etcd, the command
@@ -205,26 +192,6 @@ impl HttpEndpoints {
         let call = Call { caller: Caller::Health, request: router::Request::Range(range) };
         self.member.calls().call(call).await.map(drop).map_err(|failure| failure.to_string())
     }
-}
-
-/// Restricts the response's CORS header to `origins`. An empty list allows all.
-pub(crate) fn restrict_cors(
-    origins: &[String],
-    origin: Option<&HeaderValue>,
-    response: &mut HeaderMap,
-) {
-    if origins.is_empty() {
-        return;
-    }
-    response.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
-    if let Some(origin) = origin.filter(|origin| allows_origin(origins, origin)) {
-        response.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
-    }
-}
-
-fn allows_origin(origins: &[String], origin: &HeaderValue) -> bool {
-    let matches_origin = |allowed: &String| allowed.as_bytes() == origin.as_bytes();
-    origins.is_empty() || origins.iter().any(matches_origin)
 }
 
 /// Whether the metrics port also serves `path`.

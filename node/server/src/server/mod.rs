@@ -240,18 +240,21 @@ async fn serve_ports(
     let connections = Connections::new("members", connections);
     runtime.spawn(critical(Arc::clone(&connections).close_silent()));
     let port = PeerPort::new(member, Arc::clone(peers), acceptor, Arc::clone(&connections));
-    let (http2, hosts) = (config.http2, Hosts::default());
-    let settings = Settings { metrics: None, tls: security.members, http2, hosts };
-    let members = runtime.spawn(ports.peers.serve(port, connections, settings, end));
+    let settings = Settings {
+        metrics: None,
+        tls: security.members,
+        http2: config.http2,
+        hosts: Hosts::default(),
+        origins: config.origins.clone(),
+    };
+    let members = runtime.spawn(ports.peers.serve(port, connections, settings.clone(), end));
     let limit = config.requests.message_bytes();
-    let pages = (config.origins.clone(), config.profiles);
     let apis = Apis { gateway: config.gateway, v2: config.v2 };
-    let port = ClientPort::new(member, Arc::clone(peers), pages, apis, limit);
+    let port = ClientPort::new(member, Arc::clone(peers), config.profiles, apis, limit);
     let connections = limits::Connections::of_clients(shares.clients);
     let connections = Connections::new("clients", connections);
     let end = (stopped, DRAIN_TIMEOUT);
-    let hosts = Hosts::default();
-    let settings = Settings { metrics: None, tls: security.clients, http2, hosts };
+    let settings = Settings { tls: security.clients, ..settings };
     let pages = (MetricsPort::new(&port), Arc::clone(&connections), settings.clone());
     tokio::spawn(critical(ports.metrics.serve(pages.0, pages.1, pages.2, end)));
     let (drain, draining) = watch::channel(false);

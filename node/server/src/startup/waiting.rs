@@ -50,7 +50,7 @@ pub(crate) struct ReportGuard(
 impl StartupListeners<'_> {
     /// Starts reporting the wait on all ports.
     pub(crate) fn report(&self, waiting: &Arc<Waiting>) -> Result<ReportGuard, Error> {
-        let peers = StartingPort::new(Arc::clone(waiting), PortKind::Peers, &self.config.origins);
+        let peers = StartingPort::new(Arc::clone(waiting), PortKind::Peers);
         self.open(waiting, peers, REPORT_DELAY)
     }
 
@@ -86,13 +86,19 @@ impl StartupListeners<'_> {
         let (stop, stopped) = watch::channel(false);
         let Self { ports, runtimes, config, security } = self;
         let shares = descriptors::shares();
-        let settings = |tls, hosts| Settings { metrics: None, tls, http2: config.http2, hosts };
+        let settings = |tls, hosts| Settings {
+            metrics: None,
+            tls,
+            http2: config.http2,
+            hosts,
+            origins: config.origins.clone(),
+        };
         let tls = self.certificate(&security.clients, &config.client_tls, "client")?;
         for (port, kind, hosts) in [
             (&ports.clients, PortKind::Clients, config.hosts.clone()),
             (&ports.metrics, PortKind::Metrics, Hosts::default()),
         ] {
-            let handler = StartingPort::new(Arc::clone(waiting), kind, &config.origins);
+            let handler = StartingPort::new(Arc::clone(waiting), kind);
             let service = (handler, shares.clients, settings(tls.clone(), hosts));
             runtimes.clients.spawn(serve(port.clone(), service, REPORT_DELAY, stopped.clone()));
         }

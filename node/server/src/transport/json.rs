@@ -37,11 +37,6 @@ pub(crate) async fn serve(
         remote = remote.without_certificate();
     }
     if websocket::is_upgrade(headers) {
-        // Browsers do not apply CORS to websockets, so the server must check the origin.
-        if headers.get(ORIGIN).is_some_and(|origin| !port.allows_origin(origin)) {
-            let text = "--cors does not allow this origin to use the gateway";
-            return rejection(&Status::permission_denied(text));
-        }
         websocket::read_token(headers, &mut call.metadata);
         let limit = max_json_bytes(port.limit());
         return websocket::open(request, (port.share(), limit), move |json| async move {

@@ -26,8 +26,7 @@ use std::sync::Arc;
 use std::task::{self, Context, Poll};
 
 use futures_util::TryFutureExt;
-use http::header::ORIGIN;
-use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use quorate_common::diagnosis::VIEW_PATH;
 use quorate_common::grpc::deadline;
@@ -154,7 +153,7 @@ impl ClientPort {
     pub(crate) fn new(
         member: &Arc<Member>,
         peers: Arc<Peers>,
-        (origins, enable_pprof): (Vec<String>, bool),
+        enable_pprof: bool,
         apis: Apis,
         limit: usize,
     ) -> Self {
@@ -166,7 +165,7 @@ impl ClientPort {
         let election = ElectionServer::new(Election(Arc::clone(member)));
         let without_store = member.snapshot_progress.lacks_store().then(|| {
             let waiting = Waiting::new(NEEDS_STORE, Some(member.identity));
-            let port = StartingPort::new(Arc::clone(&waiting), PortKind::Clients, &origins);
+            let port = StartingPort::new(Arc::clone(&waiting), PortKind::Clients);
             WithoutStore { waiting, port }
         });
         let services = Arc::new(ClientServices {
@@ -181,7 +180,6 @@ impl ClientPort {
             endpoints: Arc::new(web::HttpEndpoints {
                 member: Arc::clone(member),
                 peers,
-                origins,
                 enable_pprof,
             }),
             apis,
@@ -206,11 +204,6 @@ impl ClientPort {
         self.0.limit
     }
 
-    /// Returns whether the CORS policy allows `origin`.
-    pub(crate) fn allows_origin(&self, origin: &HeaderValue) -> bool {
-        self.0.endpoints.allows_origin(origin)
-    }
-
     fn serve_v2(
         &self,
         request: Request<Incoming>,
@@ -220,14 +213,10 @@ impl ClientPort {
         let member =
             (Arc::clone(&services.endpoints.member), Arc::clone(&services.endpoints.peers));
         let logged = requests::begin_v2(&services.endpoints.member, &request, remote);
-        let (endpoints, remote) = (Arc::clone(&services.endpoints), Arc::clone(remote));
+        let remote = Arc::clone(remote);
         let budget = (self.share(), services.limit);
-        let response = Box::pin(async move {
-            let origin = request.headers().get(ORIGIN).cloned();
-            let mut response = v2::serve(member, request, remote, budget).await;
-            endpoints.restrict_cors(origin.as_ref(), response.headers_mut());
-            Ok(response)
-        });
+        let response =
+            Box::pin(async move { Ok(v2::serve(member, request, remote, budget).await) });
         requests::follow(logged, response)
     }
 
@@ -340,12 +329,7 @@ impl ClientPort {
             }));
         }
         let (port, remote) = (self.clone(), Arc::clone(remote));
-        let response = Box::pin(async move {
-            let origin = request.headers().get(ORIGIN).cloned();
-            let mut response = json::serve(port.clone(), request, remote).await;
-            port.0.endpoints.restrict_cors(origin.as_ref(), response.headers_mut());
-            Ok(response)
-        });
+        let response = Box::pin(async move { Ok(json::serve(port, request, remote).await) });
         ResponseFuture::untracked(response)
     }
 }

@@ -16,7 +16,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use http::header::ORIGIN;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -62,16 +61,13 @@ pub(crate) struct StartingPort(Arc<State>);
 struct State {
     waiting: Arc<Waiting>,
     kind: PortKind,
-    /// Allowed CORS origins. Empty allows all.
-    origins: Vec<String>,
     calls: Mutex<NotReadyResponder>,
 }
 
 impl StartingPort {
     /// Creates a handler that reports what startup is waiting for.
-    pub(crate) fn new(waiting: Arc<Waiting>, kind: PortKind, origins: &[String]) -> Self {
-        let (origins, calls) = (origins.to_vec(), Mutex::default());
-        Self(Arc::new(State { waiting, kind, origins, calls }))
+    pub(crate) fn new(waiting: Arc<Waiting>, kind: PortKind) -> Self {
+        Self(Arc::new(State { waiting, kind, calls: Mutex::default() }))
     }
 }
 
@@ -178,8 +174,6 @@ impl State {
         if request.method() == Method::HEAD {
             *response.body_mut() = Body::empty();
         }
-        let origin = request.headers().get(ORIGIN);
-        web::restrict_cors(&self.origins, origin, response.headers_mut());
         response
     }
 
