@@ -139,6 +139,7 @@ fn invalid_flags_are_rejected() {
         ("--discovery-srv=http://example.test", "expected a domain"),
         ("--discovery-token=t", "both --discovery-token and --discovery-endpoints must be set"),
         ("--client-cert-auth=perhaps", "true or false"),
+        ("--client-cert-auth", "no URL in --listen-client-urls uses TLS"),
         ("--listen-peer-urls=http://localhost:2379", "use another port"),
         ("--enable-log-rotation", "one file in --log-outputs"),
         ("--config-file=/nowhere/etcd.yml", "cannot read /nowhere/etcd.yml"),

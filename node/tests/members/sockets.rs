@@ -26,7 +26,8 @@ fn a_cluster_runs_on_unix_sockets_with_and_without_tls() {
     for scheme in ["unix", "unixs"] {
         let ca = TestCa::new("authority");
         ca.issue("member", &["localhost"]);
-        let mut servers = on_sockets(scheme, &ca, &ca.mtls_flags("member"));
+        let flags = if scheme == "unixs" { ca.mtls_flags("member").to_vec() } else { Vec::new() };
+        let mut servers = on_sockets(scheme, &ca, &flags);
         start_all(&mut servers);
         // The sockets of a killed member remain.
         servers[2].kill();

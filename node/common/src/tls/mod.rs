@@ -79,6 +79,13 @@ pub struct Allowed {
     pub hosts: Vec<String>,
 }
 
+impl Allowed {
+    /// Whether any name is allowed.
+    pub fn is_empty(&self) -> bool {
+        self.common_names.is_empty() && self.hosts.is_empty()
+    }
+}
+
 /// Versions of TLS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Versions {

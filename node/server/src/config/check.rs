@@ -49,7 +49,8 @@ pub(crate) fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Conf
         ));
     }
     let client_cert_auth = flags.tls.client_cert_auth;
-    let (client_tls, peer_tls) = flags.tls.check(&all, &flags.listen_peer_urls)?;
+    let (client_tls, peer_tls) =
+        flags.tls.check(&listen_client, &flags.listen_metrics_urls, &flags.listen_peer_urls)?;
     let discovery = flags.discovery.check(has_initial_cluster, &mut notices)?;
     let features = Features::read(&flags.feature_gates, &mut notices)?;
     let peer_source =

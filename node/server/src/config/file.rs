@@ -5,7 +5,8 @@
 //!   client-transport-security:
 //!     cert-file: /etc/n1.crt          --> --cert-file=/etc/n1.crt
 //! ```
-//! As in etcd, a file overrides all other flags and variables. Unknown keys are logged and ignored.
+//! As in etcd, a file overrides all other flags and variables. Unknown keys are logged and ignored,
+//! unless they could be meant to require certificates.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -16,6 +17,7 @@ use quorate_common::command_line::takes_integer;
 use quorate_common::text_file;
 
 use super::flags::{did_you_mean, nearest};
+use super::tls::{CLIENT_DEMANDS, PEER_DEMANDS, is_demand};
 use super::unused::ConfigNotice;
 use super::yaml::{self, Node};
 
@@ -51,6 +53,9 @@ const SECTIONS: [Section; 7] = [
 /// The only flag whose value may be a mapping: from names to URLs.
 const INITIAL_CLUSTER: &str = "initial-cluster";
 
+/// etcd has this key for both ports. The client port never checks addresses.
+const CLIENT_SKIPS_ADDRESS: &str = "client-transport-security.skip-client-san-verification";
+
 /// A key with its value and location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Entry {
@@ -85,6 +90,9 @@ pub(crate) fn read(
                      single value or a list",
                     entry.line
                 );
+                if demands_certificates(key) {
+                    return Err(text);
+                }
                 notices.push(ConfigNotice { is_warning: true, text });
             }
             continue;
@@ -95,6 +103,9 @@ pub(crate) fn read(
         {
             continue; // The section's keys are all commented out.
         }
+        if entry.path() == CLIENT_SKIPS_ADDRESS {
+            continue;
+        }
         let Some(flag) = find_flag(&name) else {
             let names: Vec<&str> = command
                 .get_arguments()
@@ -104,6 +115,11 @@ pub(crate) fn read(
             let hint = did_you_mean(entry.nearest(&names));
             let (line, key) = (entry.line, without_value(&entry.path()));
             let text = format!("{shown}, line {line}: the key {key} is not known{hint}");
+            if entry.is_about_tls() {
+                return Err(format!(
+                    "{text}\nIgnoring a TLS setting could let anyone in: correct or remove it"
+                ));
+            }
             notices.push(ConfigNotice { is_warning: true, text });
             continue;
         };
@@ -141,7 +157,27 @@ fn is_section(path: &str) -> bool {
     SECTIONS.iter().any(|(section, ..)| *section == path)
 }
 
+/// Whether a key names a flag that demands certificates, in the spelling of a flag or a variable.
+fn demands_certificates(key: &str) -> bool {
+    let key = key.to_lowercase().replace('_', "-");
+    let flag = key.trim_start_matches('-').trim_start_matches("etcd-");
+    let ports = [CLIENT_DEMANDS, PEER_DEMANDS];
+    ports.iter().any(|port| port.certificate.contains(&flag) || port.names.contains(&flag))
+}
+
 impl Entry {
+    /// Whether an unknown key is in a TLS section, or is a demand for certificates outside any
+    /// section. Either may be misspelled.
+    fn is_about_tls(&self) -> bool {
+        let path = self.path().to_lowercase().replace('_', "-");
+        let outer = path.split('.').next().unwrap_or_default();
+        let sections = [CLIENT_DEMANDS.section, PEER_DEMANDS.section];
+        let is_in_section = outer.ends_with("-transport-security")
+            || nearest(outer, sections.into_iter()).is_some();
+        let has_value = self.value.as_deref().is_none_or(is_demand);
+        is_in_section || (self.section.is_none() && demands_certificates(&self.key) && has_value)
+    }
+
     fn section(&self) -> Option<&'static Section> {
         SECTIONS.iter().find(|(name, ..)| Some(*name) == self.section.as_deref())
     }

@@ -197,7 +197,8 @@ fn two_dashes(arg: &OsStr) -> OsString {
     out
 }
 
-fn is_flag(arg: &OsStr, name: &str) -> bool {
+/// Whether an argument is `--name` or `--name=value`.
+pub(crate) fn is_flag(arg: &OsStr, name: &str) -> bool {
     let Some(flag) = arg.as_encoded_bytes().strip_prefix(b"--") else { return false };
     flag.strip_prefix(name.as_bytes()).is_some_and(|rest| matches!(rest.first(), None | Some(b'=')))
 }

@@ -4,6 +4,7 @@
 //!   command line, ETCD_NAME=..   flags.rs --+--> Flags --check.rs--> Config
 //!   --config-file                file.rs  --+      |
 //!                                                  +--> proxy.rs: --proxy mode
+//!                                                  +--> discarded.rs: what a file must not override
 //!                                                  +--> unused.rs: etcd flags without effect
 //! ```
 
@@ -11,6 +12,7 @@ mod auth;
 mod backup;
 mod check;
 mod corruption_check;
+mod discarded;
 pub(crate) mod discovery;
 mod features;
 mod file;
@@ -58,6 +60,7 @@ use quorate_core::types::Ticks;
 use self::auth::AuthFlags;
 use self::backup::{BackupConfig, BackupFlags};
 use self::corruption_check::CorruptionCheckFlags;
+use self::discarded::Discarded;
 use self::discovery::{Discovery, DiscoveryFlags};
 use self::flags::UsageError;
 use self::initial_cluster::InitialCluster;
@@ -385,9 +388,13 @@ pub fn read(args: &[OsString], variables: &[(OsString, OsString)]) -> Result<Tas
         flags.data_dir = flags.data_dir.or(default.map(PathBuf::from));
     }
     let invalid = |misuse: UsageError| misuse.within(&from);
+    let discarded = path.is_some().then(|| Discarded::new(&words, variables));
     if proxy::is_enabled(&matches) {
         notices.extend(unused::check(&matches).map_err(invalid)?);
         let config = proxy::check(flags, &matches, notices).map_err(invalid)?;
+        if let Some(discarded) = discarded {
+            discarded.check_client_port(&config.client_tls).map_err(invalid)?;
+        }
         return Ok(Task::Proxy(Box::new(config)));
     }
     let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
@@ -395,7 +402,11 @@ pub fn read(args: &[OsString], variables: &[(OsString, OsString)]) -> Result<Tas
     check::check_explicit_flags(is_given).map_err(invalid)?;
     notices.extend(unused::check(&matches).map_err(invalid)?);
     let task = if flags.membership.migrate_dry_run { Task::CheckMigration } else { Task::Serve };
-    Ok(task(Box::new(check::check(flags, notices).map_err(invalid)?)))
+    let config = check::check(flags, notices).map_err(invalid)?;
+    if let Some(discarded) = discarded {
+        discarded.check_member(&config).map_err(invalid)?;
+    }
+    Ok(task(Box::new(config)))
 }
 
 impl Flags {

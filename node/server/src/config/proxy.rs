@@ -83,7 +83,7 @@ pub(crate) fn check(
     let origins = flags.origins();
     let mut listen = flags.listen_client_urls;
     listen.extend(flags.listen_client_http_urls);
-    let (client_tls, peer_tls) = flags.tls.check(&listen, &[])?;
+    let (client_tls, peer_tls) = flags.tls.check(&listen, &[], &[])?;
     let allows_common_name = (matches.get_one::<String>("proxy-allow-cert-common-name"))
         .map_or(Ok(false), |value| parse_bool(value))
         .map_err(|reason| format!("--proxy-allow-cert-common-name: {reason}"))?;

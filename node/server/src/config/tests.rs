@@ -30,14 +30,124 @@ fn allowed_names_take_effect_or_are_rejected() {
                 client-transport-security:\n  cert-file: a\n  key-file: b\n  allowed-cn: [ann]\n";
     let config = config_from_file(&format!("{file}  trusted-ca-file: c\n")).unwrap();
     assert_eq!(config.client_tls.options.allowed.common_names, ["ann"]);
-    assert!(
-        config_from_file(file).is_err_and(|error| error.contains("certificates are not required"))
-    );
+    assert!(config_from_file(file).is_err_and(|error| error.contains("set --trusted-ca-file")));
     let two_in_one = file.replace("[ann]", "['ann, admin']");
     assert!(
         config_from_file(&two_in_one)
             .is_err_and(|error| error.contains("line 6: a name in allowed-cn"))
     );
+}
+
+/// Reads a command line whose words may include variables, with a file unless its text is empty.
+/// Returns the error, or an empty string.
+fn error_of(line: &str, text: &str) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    let (mut arguments, mut variables) = (Vec::new(), Vec::new());
+    for word in line.split(' ').filter(|word| !word.is_empty()) {
+        match word.split_once('=').filter(|_| word.starts_with("ETCD_")) {
+            Some((name, value)) => variables.push((name.into(), value.into())),
+            None => arguments.push(word.into()),
+        }
+    }
+    if !text.is_empty() {
+        variables.push(("ETCD_CONFIG_FILE".into(), file.path().into()));
+    }
+    read(&arguments, &variables).err().map(|error| error.text).unwrap_or_default()
+}
+
+/// Asserts that the error contains `part`, or that there is none if `part` is empty.
+fn assert_error(line: &str, text: &str, part: &str) {
+    let error = error_of(line, text);
+    assert!(error.contains(part) && error.is_empty() == part.is_empty(), "{line} {text}: {error}");
+}
+
+#[test]
+fn a_demand_for_certificates_must_take_effect() {
+    let expand = |line: &str| {
+        line.replace("CLIENTS", "--advertise-client-urls=http://a:1 --listen-client-urls")
+            .replace("PEERS", "--listen-peer-urls")
+            .replace("PAIRS", "--cert-file=c --key-file=k --peer-cert-file=c --peer-key-file=k")
+    };
+    for (line, part) in [
+        ("PAIRS --client-cert-auth --trusted-ca-file=ca", "no URL in --listen-client-urls"),
+        ("ETCD_CA_FILE=ca --migrate-dry-run", "no URL in --listen-client-urls"),
+        ("--client-cert-allowed-cn=ann", "no URL in --listen-client-urls"),
+        ("PAIRS --ca-file=ca --listen-metrics-urls=https://[::1]:1", "no URL in --listen-client"),
+        ("--proxy=on --initial-cluster=a=http://a:1 --ca-file=ca", "no URL in --listen-client"),
+        ("CLIENTS=https://[::1]:1 --auto-tls --trusted-ca-file=ca", "--auto-tls verifies none"),
+        ("CLIENTS=https://[::1]:1 PAIRS --client-cert-auth", "set --trusted-ca-file"),
+        ("PEERS=http://0.0.0.0:1 PAIRS --peer-trusted-ca-file=ca", "no URL in --listen-peer-urls"),
+        ("PEERS=http://[::1]:1,http://10.0.0.1:1 --peer-ca-file=ca", "no URL in --listen-peer"),
+        ("PEERS=https://0.0.0.0:1 --peer-auto-tls --peer-ca-file=ca", "--peer-auto-tls verifies"),
+        ("PEERS=https://0.0.0.0:1 PAIRS --peer-client-cert-auth", "set --peer-trusted-ca-file"),
+        ("CLIENTS=https://0.0.0.0:1,http://[::1]:2 PAIRS --trusted-ca-file=ca --auto-tls", ""),
+        ("PEERS=https://0.0.0.0:1,http://0.0.0.0:1 PAIRS --peer-trusted-ca-file=ca", ""),
+        ("PAIRS --peer-client-cert-auth --peer-trusted-ca-file=ca", ""),
+        ("PEERS=http://127.0.0.2:1,unix:///run/peers --peer-client-cert-auth", ""),
+        ("PAIRS --client-cert-auth=false --trusted-ca-file=", ""),
+    ] {
+        assert_error(&expand(line), "", part);
+    }
+}
+
+#[test]
+fn a_file_must_not_discard_a_demand_for_certificates() {
+    let (local, public) = ("name: m\n", "listen-peer-urls: http://0.0.0.0:1\n");
+    let mtls = "listen-client-urls: https://0.0.0.0:1\n\
+                client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: ca}\n";
+    for (line, text, part) in [
+        ("-client-cert-auth --name m", local, "--client-cert-auth is ignored"),
+        ("--trusted-ca-file ca --migrate-dry-run", local, "--trusted-ca-file is ignored"),
+        ("ETCD_CLIENT_CERT_AUTH='true'", local, "ETCD_CLIENT_CERT_AUTH is ignored"),
+        ("--ca-file=ca", "proxy: 'on'\ninitial-cluster: a=http://a:1", "--ca-file is ignored"),
+        ("ETCD_PEER_TRUSTED_CA_FILE=ca", public, "peer-transport-security section"),
+        ("--client-cert-allowed-cn=ann", mtls, "--client-cert-allowed-cn is ignored"),
+        ("--client-cert-auth ETCD_TRUSTED_CA_FILE=other", mtls, ""),
+        ("--client-cert-auth=false ETCD_CLIENT_CERT_AUTH=\"0\" ETCD_CA_FILE=", local, ""),
+        ("--peer-client-cert-auth --no-such-flag", local, ""),
+    ] {
+        assert_error(line, text, part);
+    }
+}
+
+#[test]
+fn an_unknown_key_about_tls_is_an_error() {
+    for (text, part) in [
+        ("client-transport-security: {client_cert_auth: true}", "did you mean"),
+        ("peer-transport-security: {colour: red}", "is not known"),
+        ("peer-transport-security: {tls: {trusted-ca-file: ca}}", "is not known"),
+        ("client_transport_security: {client-cert-auth: true}", "is not known"),
+        ("client-transport-securty: {client-cert-auth: true}", "is not known"),
+        ("client_cert_auth: true", "is not known"),
+        ("client-cert-auth: {enabled: true}", "it is a mapping"),
+        ("client-transport-security: {skip-client-san-verification: false, allowed-cn: []}", ""),
+        ("peer-transport-security: {skip-client-san-verification: true, client-key-file: ''}", ""),
+        ("peer-transport-security:\ncolour: red\nclient_cert_auth: no", ""),
+        ("shared: &tls {client-cert-auth: true}\npeer-transport-security: *tls", ""),
+    ] {
+        assert_error("", text, part);
+    }
+}
+
+#[test]
+fn a_file_must_not_discard_the_data_directory() {
+    let root = tempfile::tempdir().unwrap();
+    for file in ["ours/member/store/version", "etcd/member/snap/db", "empty/notes"] {
+        let path = root.path().join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
+    let expand = |text: &str| text.replace('@', &format!("{}/", root.path().display()));
+    for (line, text, part) in [
+        ("--data-dir @ours", "data-dir: @empty", "--data-dir is ignored"),
+        ("ETCD_DATA_DIR=@etcd --migrate-dry-run", "name: m", "ETCD_DATA_DIR is ignored"),
+        ("--data-dir=@ours", "data-dir: @ours/", ""),
+        ("--data-dir=@etcd", "data-dir: @ours", ""),
+        ("ETCD_DATA_DIR=@empty", "data-dir: @new", ""),
+    ] {
+        assert_error(&expand(line), &expand(text), part);
+    }
 }
 
 /// Files and environment variables do not support clap aliases.
@@ -53,7 +163,7 @@ fn deprecated_flag_name_works_in_file() {
 fn proxy_with_auto_tls_rejects_allowed_names() {
     let words = ["quorate", "--peer-auto-tls", "--peer-cert-allowed-cn=m"];
     let flags = Flags::from_arg_matches(&command().get_matches_from(words)).unwrap();
-    let checked = flags.tls.check(&flags.listen_client_urls, &[]);
+    let checked = flags.tls.check(&flags.listen_client_urls, &[], &[]);
     assert!(checked.is_err_and(|error| error.text.contains("disables certificate verification")));
 }
 

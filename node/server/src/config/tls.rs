@@ -6,6 +6,7 @@
 //!   --auto-tls                             self-signed certificate   --peer-auto-tls
 //! ```
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgAction, Args};
@@ -15,6 +16,28 @@ use quorate_common::url::Url;
 
 use super::flags::UsageError;
 use super::{SECURITY, parse_bool};
+
+/// The flags that demand certificates on a port.
+pub(crate) struct Demands {
+    /// The port's section in a configuration file.
+    pub section: &'static str,
+    /// The flags that demand a certificate from a trusted CA.
+    pub certificate: [&'static str; 3],
+    /// The flags that demand a certificate with certain names.
+    pub names: [&'static str; 2],
+}
+
+pub(crate) const CLIENT_DEMANDS: Demands = Demands {
+    section: "client-transport-security",
+    certificate: ["client-cert-auth", "trusted-ca-file", "ca-file"],
+    names: ["client-cert-allowed-cn", "client-cert-allowed-hostname"],
+};
+
+pub(crate) const PEER_DEMANDS: Demands = Demands {
+    section: "peer-transport-security",
+    certificate: ["peer-client-cert-auth", "peer-trusted-ca-file", "peer-ca-file"],
+    names: ["peer-cert-allowed-cn", "peer-cert-allowed-hostname"],
+};
 
 /// The flags about TLS.
 #[derive(Args, Debug)]
@@ -26,7 +49,7 @@ pub(crate) struct TlsFlags {
     /// Private key for --cert-file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Require clients to present a certificate signed by a trusted CA (mTLS)
+    /// Require clients to present a certificate from a CA in --trusted-ca-file (mTLS)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub client_cert_auth: bool,
@@ -64,11 +87,11 @@ pub(crate) struct TlsFlags {
     /// Private key for --peer-client-cert-file
     #[arg(long, value_name = "FILE")]
     peer_client_key_file: Option<PathBuf>,
-    /// Require peers to present a certificate signed by a trusted CA (mTLS)
+    /// Require peers to present a certificate from a CA in --peer-trusted-ca-file (mTLS)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     peer_client_cert_auth: bool,
-    /// CA bundle for verifying peer certificates
+    /// CA bundle for verifying peer certificates; if set, peers must present one
     #[arg(long, value_name = "FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
     /// Certificate revocation list (CRL) for peer certificates
@@ -153,6 +176,7 @@ impl TlsFlags {
     pub(crate) fn check(
         self,
         clients: &[Url],
+        metrics: &[Url],
         peers: &[Url],
     ) -> Result<(PortTls, PortTls), UsageError> {
         let versions = versions(&self.tls_min_version, &self.tls_max_version)?;
@@ -193,7 +217,14 @@ impl TlsFlags {
             ..common
         };
         let years = self.self_signed_cert_validity;
-        let mut client = check_port(client, (self.auto_tls, years), clients, "")?;
+        // Metrics have the client port's TLS, but an https:// URL for them protects no keys.
+        check_demand(&client, self.auto_tls, clients, ("", "--listen-client-urls"))?;
+        // A single member often has the peer flags of a cluster, and the default peer URL.
+        if !peers.iter().all(is_local) {
+            check_demand(&peer, self.peer_auto_tls, peers, ("peer-", "--listen-peer-urls"))?;
+        }
+        let urls = [clients, metrics].concat();
+        let mut client = check_port(client, (self.auto_tls, years), &urls, "")?;
         let peer = check_port(peer, (self.peer_auto_tls, years), peers, "peer-")?;
         if !unknown.is_empty() {
             let unknown = unknown.join(", ");
@@ -201,6 +232,53 @@ impl TlsFlags {
         }
         Ok((client, peer))
     }
+}
+
+/// Whether this value of one of the [`Demands`] flags asks for certificates.
+pub(crate) fn is_demand(value: &str) -> bool {
+    let value = value.trim().to_lowercase();
+    !matches!(value.as_str(), "" | "n" | "no" | "off") && parse_bool(&value) != Ok(false)
+}
+
+/// Whether only this machine can connect to a listen URL.
+pub(crate) fn is_local(url: &Url) -> bool {
+    let host = url.address().0;
+    let is_loopback = host.parse::<IpAddr>().is_ok_and(|it| it.to_canonical().is_loopback());
+    url.is_file() || host == "localhost" || is_loopback
+}
+
+/// Rejects a demand for certificates that would let anyone in.
+fn check_demand(
+    options: &Options,
+    auto: bool,
+    urls: &[Url],
+    (prefix, listen_flag): (&str, &str),
+) -> Result<(), UsageError> {
+    let demand = if options.trusted.is_some() {
+        format!("--{prefix}trusted-ca-file")
+    } else if options.asks_clients {
+        format!("--{prefix}client-cert-auth")
+    } else if !options.allowed.is_empty() {
+        "a list of allowed certificate names".to_owned()
+    } else {
+        return Ok(());
+    };
+    let problem = if !urls.iter().any(Url::is_secure) {
+        format!("no URL in {listen_flag} uses TLS: add an https:// URL")
+    } else if auto && options.own.is_none() {
+        format!(
+            "--{prefix}auto-tls verifies none: set --{prefix}cert-file and --{prefix}key-file \
+             instead"
+        )
+    } else if options.trusted.is_none() {
+        format!("there is no CA to verify them: set --{prefix}trusted-ca-file")
+    } else {
+        return Ok(());
+    };
+    Err(UsageError::new(format!(
+        "{demand} demands certificates, but {problem}. To accept connections without one, \
+         remove --{prefix}client-cert-auth, --{prefix}trusted-ca-file and any allowed names"
+    )))
 }
 
 /// Validates one port's settings. A configured certificate takes precedence over auto-TLS.
@@ -221,8 +299,7 @@ fn check_port(
              generate one with --{prefix}auto-tls"
         )));
     }
-    let has_allowlist =
-        !(options.allowed.common_names.is_empty() && options.allowed.hosts.is_empty());
+    let has_allowlist = !options.allowed.is_empty();
     if has_allowlist && secure.is_some() && (generates || !options.asks_clients) {
         return Err(UsageError::new(format!(
             "allowed certificate names are set, but client certificates are not required: set \
