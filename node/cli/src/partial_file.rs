@@ -8,6 +8,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use quorate_client::failure::{Exit, Failure};
+use quorate_common::command_line::check_path_or_name;
 use quorate_common::fs::sync_directory;
 use quorate_common::to_stderr;
 
@@ -28,6 +29,7 @@ pub(crate) struct PartialFile {
 impl PartialFile {
     /// Creates the temporary file for `path`, readable only by its owner.
     pub(crate) fn create(path: &Path) -> Result<Self, Failure> {
+        check_path_or_name("the backup's file name", path).map_err(output_error)?;
         let part = PathBuf::from(format!("{}.part", path.display()));
         let opened = open_exclusive(&part).and_then(|file| Ok((file.try_clone()?, file)));
         let (handle, file) = opened.map_err(|error| {

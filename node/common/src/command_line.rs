@@ -19,6 +19,11 @@ use clap::{Arg, ArgAction, Command};
 
 use crate::go::{parse_bool, parse_int};
 
+/// The value names of the flags that take a path or a name exactly as it is written.
+const EXACT: [&str; 7] = ["DIR", "DOMAIN", "FILE", "NAME", "NAMES", "PREFIX", "SUFFIX"];
+/// The value names of the lists whose items are trimmed, so that they may span lines.
+const TRIMMED: [&str; 3] = ["NAME=URL,..", "OUTPUTS", "URLS"];
+
 /// Rewrites the arguments of `root`, which do not include the program's name.
 pub fn normalize(root: &Command, words: &[OsString]) -> Vec<OsString> {
     let (mut command, mut path, mut rest) = (root, Vec::new(), Vec::new());
@@ -56,6 +61,35 @@ pub fn is_value_of(root: &Command, word: &OsStr, next: &OsStr) -> bool {
     let is_optional = flag.get_num_args().is_some_and(|count| count.min_values() == 0);
     let is_flag = next == "--help" || next == "-h" || find_flag(root, next).is_some();
     flag.get_action().takes_values() && !is_optional && !is_flag
+}
+
+/// Rejects control characters in the paths and names among normalized arguments.
+pub fn check_paths_and_names(root: &Command, words: &[OsString]) -> Result<(), String> {
+    for word in words {
+        let Some((flag, Some(value))) = find_flag(root, word) else { continue };
+        let Some([kind]) = flag.get_value_names() else { continue };
+        let name = format!("--{}", flag.get_long().unwrap_or_default());
+        if EXACT.contains(&kind.as_str()) {
+            check_path_or_name(&name, value)?;
+        } else if TRIMMED.contains(&kind.as_str()) {
+            for item in value.to_string_lossy().split([',', '=']) {
+                check_path_or_name(&name, item.trim())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a value with a control character, which is invisible but names something else. The error
+/// does not quote the value, which could be a key given in place of its path.
+pub fn check_path_or_name(source: &str, value: impl AsRef<OsStr>) -> Result<(), String> {
+    let found = value.as_ref().to_string_lossy().chars().find(|it| it.is_control());
+    let Some(control) = found else { return Ok(()) };
+    Err(format!(
+        "{source} contains the control character {control:?}; expected the path or name without \
+         it. Convert a script or an environment file that has Windows line endings, and rename any \
+         file or directory that was created with that character"
+    ))
 }
 
 /// Whether the value of a flag is an integer.

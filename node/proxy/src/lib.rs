@@ -53,6 +53,10 @@ pub fn grpc_proxy(arguments: &[OsString]) -> ExitCode {
 /// Parses the arguments, or prints an error or the help and returns the exit code.
 fn parse_args<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, ExitCode> {
     let arguments = command_line::normalize(&Line::command(), arguments);
+    if let Err(error) = command_line::check_paths_and_names(&Line::command(), &arguments) {
+        to_stderr!("{program}: {error}");
+        return Err(ExitCode::FAILURE);
+    }
     let words = std::iter::once(OsString::from(program)).chain(arguments);
     Line::try_parse_from(words).map_err(|error| {
         if error.use_stderr() {

@@ -52,3 +52,22 @@ async fn flags_may_precede_the_subcommand() {
     assert!(run(&format!("utl --rev 0x2 -w json hashkv {file}")).contains(r#""hashRevision":2"#));
     run(&format!("bench --endpoints 127.0.0.1:{port} --total 0x2 --clients 1 --conns 1 put"));
 }
+
+/// The last word of each line in a script with Windows line endings has a carriage return.
+#[test]
+fn a_path_or_name_with_a_carriage_return_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    for line in [
+        "--data-dir data",
+        "grpc-proxy start --listen-addr=invalid --namespace app/",
+        "utl snapshot restore backup.db --data-dir data",
+        "ctl snapshot restore backup.db --wal-dir wal",
+        "ctl --endpoints=127.0.0.1:1 snapshot save backup.db",
+    ] {
+        let mut command = quorate();
+        command.current_dir(&directory).args(format!("{line}\r").split(' '));
+        let (code, text) = run_to_exit(command);
+        assert!(code != Some(0) && text.contains(r"control character '\r'"), "{line}: {text}");
+    }
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+}

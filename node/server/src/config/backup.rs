@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use quorate_client::destination::Destination;
 use quorate_common::clock::TICK;
+use quorate_common::command_line::check_path_or_name;
 use quorate_common::go::parse_duration;
 
 use super::flags::UsageError;
@@ -49,6 +50,7 @@ impl BackupFlags {
             return Err(UsageError::new("--backup-retention must be at least 1s"));
         }
         let Some(url) = backup_url else { return Ok(None) };
+        check_path_or_name("--backup-url", &url)?;
         // The archiver decides when to retry.
         let destination = Destination::new(&url, 0)
             .map_err(|error| UsageError::new(format!("--backup-url: {error}")))?;

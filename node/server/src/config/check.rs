@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
+use quorate_common::command_line::check_path_or_name;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Http2;
 use quorate_common::platform::cgroup;
@@ -245,6 +246,7 @@ pub(crate) fn parse_member_list(
         let Some((name, url)) = pair.split_once('=') else {
             return Err(format!("{source}: \"{pair}\" is not of the form name=url"));
         };
+        check_path_or_name(source, name)?;
         let url: Url = url.parse().map_err(|error| format!("{source}: {error}"))?;
         if let Some(taken) = owner(&initial_members, &url) {
             return Err(format!("{source}: {url} is listed for {taken} and for {name}"));

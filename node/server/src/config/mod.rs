@@ -371,6 +371,8 @@ pub fn read(args: &[OsString], variables: &[(OsString, OsString)]) -> Result<Tas
     let from = path.as_ref().map_or(String::new(), |path| format!("{}: ", path.display()));
     let program = OsString::from("quorate");
     let arguments = command_line::normalize(&command(), &arguments);
+    command_line::check_paths_and_names(&command(), &arguments)
+        .map_err(|error| UsageError::new(error).within(&from))?;
     let matches = command().try_get_matches_from(std::iter::once(program).chain(arguments));
     let flags = matches.and_then(|matches| Ok((Flags::from_arg_matches(&matches)?, matches)));
     let (mut flags, matches) = match flags {
@@ -385,7 +387,10 @@ pub fn read(args: &[OsString], variables: &[(OsString, OsString)]) -> Result<Tas
     // An empty ETCD_DATA_DIR still selects NAME.etcd, where existing containers have their data.
     if path.is_none() && environment("ETCD_DATA_DIR").is_none() {
         let default = environment("QUORATE_DEFAULT_DATA_DIR").filter(|path| !path.is_empty());
-        flags.data_dir = flags.data_dir.or(default.map(PathBuf::from));
+        if let Some(default) = default.filter(|_| flags.data_dir.is_none()) {
+            command_line::check_path_or_name("QUORATE_DEFAULT_DATA_DIR", &default)?;
+            flags.data_dir = Some(default.into());
+        }
     }
     let invalid = |misuse: UsageError| misuse.within(&from);
     let discarded = path.is_some().then(|| Discarded::new(&words, variables));

@@ -150,6 +150,25 @@ fn a_file_must_not_discard_the_data_directory() {
     }
 }
 
+#[test]
+fn paths_and_names_have_no_control_characters() {
+    for (line, text, part) in [
+        ("ETCD_DATA_DIR=/data\r", "", r"--data-dir contains the control character '\r'"),
+        ("-name m\r", "", "--name contains"),
+        ("--wal-dir=/w\u{7f}al", "", "--wal-dir contains"),
+        ("--backup-url=/backups\n", "", "--backup-url contains"),
+        ("--log-outputs=stderr,/a\tb", "", "--log-outputs contains"),
+        ("--listen-peer-urls=unix:///a\u{1b}b", "", "--listen-peer-urls contains"),
+        ("--initial-cluster=a\r=http://a:1", "", "--initial-cluster contains"),
+        ("", r#"data-dir: "C:\temp""#, r"--data-dir contains the control character '\t'"),
+        ("--data-dir=/dätä ETCD_LISTEN_PEER_URLS=http://[::1]:1\r", "", ""),
+        ("ETCD_INITIAL_CLUSTER_TOKEN=from-a-secret\n", "", ""),
+        ("ETCD_NAME=m\r", "name: a\r\ninitial-cluster: |\r\n  a=http://a:1,\r\n  b=http://b:1", ""),
+    ] {
+        assert_error(line, text, part);
+    }
+}
+
 /// Files and environment variables do not support clap aliases.
 #[test]
 fn deprecated_flag_name_works_in_file() {

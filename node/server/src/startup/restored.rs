@@ -16,6 +16,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{self, Path, PathBuf};
 use std::{fs, io};
 
+use quorate_common::command_line::check_path_or_name;
 use quorate_common::fs::{make_directory, remove_all_if_there, sync_directory};
 use quorate_core::startup::Markers;
 use quorate_core::store::{RESTORED, Store};
@@ -41,6 +42,8 @@ pub struct Target {
 impl Target {
     /// Rejects a data directory that is not empty, or a WAL directory that exists.
     pub fn check(&self) -> Result<(), String> {
+        check_path_or_name("the new data directory", &self.data)?;
+        self.wal.iter().try_for_each(|wal| check_path_or_name("--wal-dir", wal))?;
         let data = self.data.display();
         let is_ignorable = |file: fs::DirEntry| {
             [DRAFT, FENCE, LOST_AND_FOUND].iter().any(|it| file.file_name() == *it)
