@@ -7,6 +7,7 @@
 //! A compressed file may be incomplete as long as the uncompressed one exists.
 
 use std::fs::{self, File};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -15,6 +16,8 @@ use std::{io, thread};
 use chrono::{Local, Utc};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+
+use super::file::{MODE, inherited_permissions};
 
 const GZIP_SUFFIX: &str = ".gz";
 
@@ -104,14 +107,15 @@ impl Backups {
     }
 }
 
-/// Replaces a file by a compressed one with the same permissions.
+/// Replaces a file by a compressed one.
 fn compress(path: &Path) -> io::Result<()> {
     let mut plain = File::open(path)?;
     let target = compressed(path);
-    let mut encoder = GzEncoder::new(File::create(&target)?, Compression::default());
+    let file = File::options().write(true).create(true).truncate(true).mode(MODE).open(&target)?;
+    let mut encoder = GzEncoder::new(file, Compression::default());
     let written = io::copy(&mut plain, &mut encoder).and_then(|_| encoder.finish());
     let finished = written.and_then(|file| {
-        file.set_permissions(plain.metadata()?.permissions())?;
+        file.set_permissions(inherited_permissions(&plain.metadata()?))?;
         file.sync_all()
     });
     if finished.is_err() {

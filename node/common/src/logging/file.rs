@@ -4,12 +4,15 @@
 //! - If the file was moved or deleted, the path is reopened.
 //! - If the line would exceed the size limit, the file is renamed and a new one is opened.
 
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::backups::{BackupPolicy, Backups};
+
+/// The mode of a new file. Log output can contain key names, user names and addresses.
+pub(super) const MODE: u32 = 0o600;
 
 /// The settings for log rotation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,7 +66,7 @@ impl LogFile {
         {
             fs::rename(&self.path, rotation.backups.next_path())?;
             self.reopen()?;
-            self.file.set_permissions(metadata.permissions())?;
+            self.file.set_permissions(inherited_permissions(&metadata))?;
         }
         Ok(())
     }
@@ -76,9 +79,15 @@ impl LogFile {
 }
 
 fn open(path: &Path) -> io::Result<(File, (u64, u64))> {
-    let file = OpenOptions::new().create(true).append(true).open(path)?;
+    let file = OpenOptions::new().create(true).append(true).mode(MODE).open(path)?;
     let identity = identity(&file.metadata()?);
     Ok((file, identity))
+}
+
+/// Returns the permissions of a file that succeeds `old`. Its group keeps any access that the
+/// operator has granted.
+pub(super) fn inherited_permissions(old: &Metadata) -> Permissions {
+    Permissions::from_mode(old.mode() & 0o770)
 }
 
 impl Write for LogFile {
@@ -113,5 +122,19 @@ mod tests {
         log.write_all(b"3\n").unwrap();
         assert_eq!(fs::read_to_string(&moved).unwrap(), "1\n");
         assert_eq!(fs::read_to_string(&path).unwrap(), "3\n");
+    }
+
+    #[test]
+    fn no_new_file_is_readable_by_all() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("q.log");
+        let mode = || fs::metadata(&path).unwrap().mode() & 0o777;
+        let rotation = Rotation { bytes: 1, kept: BackupPolicy::default() };
+        let mut log = LogFile::open(&path, Some(rotation)).unwrap();
+        assert_eq!(mode(), 0o600);
+        fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+        log.write_all(b"1\n").unwrap();
+        log.write_all(b"2\n").unwrap();
+        assert_eq!(mode(), 0o640);
     }
 }
