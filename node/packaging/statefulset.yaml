@@ -22,6 +22,23 @@ spec:
   ports:
     - {name: client, port: 2379}
 ---
+# The peer port gives full control of the cluster, so only members may connect to it.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: quorate
+spec:
+  podSelector:
+    matchLabels: {app: quorate}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 2380}]
+      from:
+        - podSelector:
+            matchLabels: {app: quorate}
+    # Clients and metrics. Add `from` to restrict them too.
+    - ports: [{port: 2379}, {port: 2381}]
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

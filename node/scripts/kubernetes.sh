@@ -253,7 +253,7 @@ check_packaged_statefulset() {
   csplit --quiet --suppress-matched --prefix "$DIR/packaged-" node/packaging/statefulset.yaml '/^---$/' '{*}'
   for file in "$DIR"/packaged-*; do
     group=$(sed -n 's|^apiVersion: v1|api/v1|p; s|^apiVersion: |apis/|p' "$file")
-    kind=$(sed -n 's/^kind: //p' "$file")
+    kind=$(sed -n 's/^kind: //p' "$file" | sed 's/y$/ie/') # The plural of NetworkPolicy ends in "ies".
     name=$(sed -n 's/^  name: //p' "$file")
     retry api PATCH "/$group/$namespace/${kind,,}s/$name?fieldManager=test&fieldValidation=Strict" "$(<"$file")"
   done
