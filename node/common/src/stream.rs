@@ -7,7 +7,8 @@ use std::task::{Context, Poll};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsStream;
+
+use crate::tls::session::Session;
 
 /// A connection.
 pub enum Stream {
@@ -16,7 +17,7 @@ pub enum Stream {
     /// A Unix domain socket.
     Unix(UnixStream),
     /// TLS over either kind of socket.
-    Tls(Box<TlsStream<Self>>),
+    Tls(Box<Session>),
 }
 
 impl Stream {
@@ -33,7 +34,7 @@ impl Stream {
         match self {
             Self::Tcp(stream) => Some(stream),
             Self::Unix(_) => None,
-            Self::Tls(stream) => stream.get_ref().0.tcp(),
+            Self::Tls(session) => session.socket().tcp(),
         }
     }
 }

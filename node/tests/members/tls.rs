@@ -1,7 +1,7 @@
 //! Client and peer TLS: certificate verification, certificate rotation and auto-TLS.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,8 +16,9 @@ use tokio_rustls::rustls::{
 };
 
 use crate::common::cluster::start_all;
+use crate::common::front::ProxyProcess;
 use crate::common::tls::{LOCAL, QUORATE, TestCa, members, params, secure};
-use crate::common::{Server, etcd, quorate, run_to_exit, wait};
+use crate::common::{SOON, Server, etcd, quorate, run_to_exit, wait};
 
 #[test]
 fn members_and_clients_use_mtls() {
@@ -113,10 +114,8 @@ fn leaf_certificates_with_the_ca_flag_are_accepted_and_revoked_ones_rejected() {
 fn a_crl_is_reloaded_despite_an_invalid_key_and_an_invalid_crl_keeps_the_previous_one() {
     let ca = TestCa::new("authority");
     ca.issue("member", &LOCAL);
-    for (name, serial) in [("ann", 7u64), ("bob", 8)] {
-        let mut client = params(name, &[]);
-        client.serial_number = Some(SerialNumber::from(serial));
-        ca.issue_as(name, client);
+    for (name, serial) in [("ann", 7), ("bob", 8)] {
+        issue_with_serial(&ca, name, serial);
     }
     ca.revoke(1);
     let (flags, crl) = (ca.mtls_flags("member"), ca.path("revoked.pem"));
@@ -138,6 +137,101 @@ fn a_crl_is_reloaded_despite_an_invalid_key_and_an_invalid_crl_keeps_the_previou
     assert!(!is_admitted("ann"));
 }
 
+fn issue_with_serial(ca: &TestCa, name: &str, serial: u64) {
+    let mut certificate = params(name, &LOCAL);
+    certificate.serial_number = Some(SerialNumber::from(serial));
+    ca.issue_as(name, certificate);
+}
+
+fn client_config(ca: &TestCa, name: &str) -> Arc<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    roots.add(ca.issuer.der().clone()).unwrap();
+    let own = CertificateDer::from_pem_file(ca.path(&format!("{name}.crt"))).unwrap();
+    let key = PrivateKeyDer::from_pem_file(ca.path(&format!("{name}.key"))).unwrap();
+    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let config =
+        config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+    Arc::new(config.with_client_auth_cert(vec![own], key).unwrap())
+}
+
+type Connection = StreamOwned<ClientConnection, TcpStream>;
+
+fn connect(config: &Arc<ClientConfig>, url: &str) -> Connection {
+    let session = ClientConnection::new(Arc::clone(config), "localhost".try_into().unwrap());
+    let socket = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+    socket.set_read_timeout(Some(SOON)).unwrap();
+    StreamOwned::new(session.unwrap(), socket)
+}
+
+/// Sends a request whose response has no body, and returns the status.
+fn exchange(connection: &mut Connection, line: &str, headers: &str) -> u16 {
+    write!(connection, "{line} HTTP/1.1\r\nhost: m\r\n{headers}\r\n").unwrap();
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        let mut byte = [0];
+        connection.read_exact(&mut byte).unwrap();
+        head.extend(byte);
+    }
+    String::from_utf8(head).unwrap().split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_revoked_client_loses_its_open_connections() {
+    let ca = TestCa::new("authority");
+    for (name, serial) in [("member", 6), ("ann", 7), ("bob", 8)] {
+        issue_with_serial(&ca, name, serial);
+    }
+    ca.revoke(1);
+    let (flags, crl) = (ca.mtls_flags("member"), ca.path("revoked.pem"));
+    let crl = format!("--client-crl-file={crl}");
+    let mut member = members(1, &flags.each_ref().map(String::as_str)).remove(0).with(&crl);
+    member.run();
+    let [certificate, key, _, trusted, ..] = &flags;
+    let proxy =
+        ProxyProcess::start("grpc-proxy", &["127.0.0.1:1"], &[certificate, key, trusted, &crl]);
+    let [mut ann, mut bob] = ["ann", "bob"].map(|name| {
+        let config = client_config(&ca, name);
+        [&member.client_url, &proxy.url()].map(|url| connect(&config, url))
+    });
+    for connection in ann.iter_mut().chain(&mut bob) {
+        assert_eq!(exchange(connection, "HEAD /none", ""), 404);
+    }
+    let mut websocket = connect(&client_config(&ca, "ann"), &member.client_url);
+    let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-key: a2V5\r\n";
+    assert_eq!(exchange(&mut websocket, "GET /v3/watch", upgrade), 101);
+
+    ca.revoke(7);
+    for connection in ann.iter_mut().chain([&mut websocket]) {
+        let end = connection.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
+        assert_ne!(end, Err(ErrorKind::WouldBlock), "the connection is still open");
+    }
+    for connection in &mut bob {
+        assert_eq!(exchange(connection, "HEAD /none", ""), 404);
+    }
+}
+
+/// Only one member has the CRL, so it must also close the connection that it has dialed.
+#[test]
+fn a_revoked_peer_loses_its_connections_in_both_directions() {
+    let ca = TestCa::new("authority");
+    ca.revoke(1);
+    let configure = |(server, serial): (Server, u64)| {
+        let name = format!("member-{serial}");
+        issue_with_serial(&ca, &name, serial);
+        ca.mtls_flags(&name).iter().fold(server, |server, flag| server.with(flag))
+    };
+    let mut servers: Vec<_> = members(2, &[]).into_iter().zip(6..).map(configure).collect();
+    let first = servers.remove(0).with(&format!("--peer-crl-file={}", ca.path("revoked.pem")));
+    servers.insert(0, first);
+    start_all(&mut servers);
+    let url = secure(&servers[0].client_url);
+    let has_quorum = || ca.ctl(&QUORATE, &url, Some("member-6"), "put k v").0 == Some(0);
+    wait("a write", || has_quorum().then_some(()));
+    ca.revoke(7);
+    wait("the revocation", || servers[0].log().find("closing a connection: the remote cert"));
+    wait("the loss of the quorum", || (!has_quorum()).then_some(()));
+}
+
 /// A client that resumes a session presents no certificate, so an expired one would go unnoticed.
 #[test]
 fn mtls_sessions_are_not_resumed() {
@@ -146,18 +240,9 @@ fn mtls_sessions_are_not_resumed() {
     let flags = ca.mtls_flags("member");
     let mut servers = members(1, &flags.each_ref().map(String::as_str));
     start_all(&mut servers);
-    let mut roots = RootCertStore::empty();
-    roots.add(ca.issuer.der().clone()).unwrap();
-    let own = CertificateDer::from_pem_file(ca.path("member.crt")).unwrap();
-    let key = PrivateKeyDer::from_pem_file(ca.path("member.key")).unwrap();
-    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
-    let config =
-        config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
-    let config = Arc::new(config.with_client_auth_cert(vec![own], key).unwrap());
+    let config = client_config(&ca, "member");
     for _ in 0..2 {
-        let session = ClientConnection::new(Arc::clone(&config), "localhost".try_into().unwrap());
-        let socket = TcpStream::connect(servers[0].client_url.trim_start_matches("http://"));
-        let mut stream = StreamOwned::new(session.unwrap(), socket.unwrap());
+        let mut stream = connect(&config, &servers[0].client_url);
         stream.write_all(b"GET /version HTTP/1.1\r\nhost: m\r\n\r\n").unwrap();
         stream.read_exact(&mut [0; 12]).unwrap();
         assert_ne!(stream.conn.handshake_kind().unwrap(), HandshakeKind::Resumed);

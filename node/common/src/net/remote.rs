@@ -34,10 +34,9 @@ impl Remote {
         let address = stream.tcp().and_then(|stream| stream.peer_addr().ok());
         let certificate = match stream {
             Stream::Tcp(_) | Stream::Unix(_) => None,
-            Stream::Tls(stream) => {
-                let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-                // A name that is not text belongs to no user.
-                certificates.first().and_then(|it| common_name(it).ok().flatten())
+            // A name that is not text belongs to no user.
+            Stream::Tls(session) => {
+                session.certificate().and_then(|it| common_name(it).ok().flatten())
             }
         };
         let (since, version) = (Instant::now(), OnceLock::new());

@@ -10,8 +10,9 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::reload::Reloaded;
-use super::trust::{self, Revocations};
-use super::{Options, explain, files, names};
+use super::revocation::Revocations;
+use super::session::Session;
+use super::{Options, explain, files, names, trust};
 use crate::stream::Stream;
 
 /// Performs the client side of TLS handshakes.
@@ -40,7 +41,7 @@ impl Client {
         self.revoked.refresh().await;
         let connector = TlsConnector::from(self.config.get().await);
         match connector.connect(name, stream).await {
-            Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
+            Ok(stream) => Ok(Stream::Tls(Box::new(Session::new(stream.into(), &self.revoked)))),
             Err(error) => Err(io::Error::new(
                 error.kind(),
                 format!("TLS handshake failed: {}", explain(&error)),

@@ -5,7 +5,7 @@
 //!                |                  ClientConfig --> outgoing connections   client.rs
 //!                |                       ^
 //!                |                       +-- rebuilt when a file changes    reload.rs
-//!                +--> trust.rs: the chain (chain.rs), revocation, allowed names (names.rs)
+//!                +--> trust.rs: the chain (chain.rs), revocation.rs, allowed names (names.rs)
 //! ```
 //! Each option has the same meaning as in etcd.
 
@@ -21,7 +21,9 @@ pub mod generated;
 pub mod names;
 mod pem;
 mod reload;
+mod revocation;
 pub mod server;
+pub mod session;
 pub mod signatures;
 mod trust;
 

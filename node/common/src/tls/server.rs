@@ -11,7 +11,9 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use super::addresses::Addresses;
 use super::reload::Reloaded;
-use super::trust::{Revocations, Trust};
+use super::revocation::Revocations;
+use super::session::Session;
+use super::trust::Trust;
 use super::{Options, explain, files, names};
 use crate::stream::Stream;
 
@@ -66,7 +68,7 @@ impl Server {
         {
             addresses.check(&names::names_in(certificate), from.ip()).await?;
         }
-        Ok(Stream::Tls(Box::new(stream.into())))
+        Ok(Stream::Tls(Box::new(Session::new(stream.into(), &self.revoked))))
     }
 }
 

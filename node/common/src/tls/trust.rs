@@ -1,8 +1,6 @@
 //! Decides whether to accept the other side's certificate: its chain must be valid (`chain.rs`),
 //! it must not be revoked, and its name must be allowed. All ports and clients use this verifier.
 
-use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::{
@@ -16,8 +14,8 @@ use tokio_rustls::rustls::{
 
 use super::chain::{self, Anchor, Purpose};
 use super::explain::rejection;
-use super::names::{IssuerAndSerial, common_name, is_for_host, issuer_and_serial, names_in};
-use super::reload::Reloaded;
+use super::names::{common_name, is_for_host, issuer_and_serial, names_in};
+use super::revocation::Revocations;
 use super::{Allowed, Options, files, signatures};
 
 /// Verifies client and server certificates.
@@ -30,11 +28,6 @@ pub(crate) struct Trust {
     revoked: Revocations,
 }
 
-/// The revoked certificates. They reload on their own, so that another invalid file cannot delay a
-/// revocation.
-#[derive(Clone, Default)]
-pub(crate) struct Revocations(Option<Arc<Reloaded<BTreeSet<IssuerAndSerial>>>>);
-
 /// Accepts any server certificate. The server must still hold its key.
 #[derive(Debug)]
 struct AnyServer;
@@ -45,42 +38,6 @@ pub(crate) fn server_verifier(
     revoked: &Revocations,
 ) -> Result<Arc<dyn ServerCertVerifier>, String> {
     Ok(if options.accepts_any_server { Arc::new(AnyServer) } else { Trust::new(options, revoked)? })
-}
-
-impl Revocations {
-    /// Reads the CRL file, if there is one and certificates are `verified`.
-    pub(crate) fn new(options: &Options, verified: bool) -> Result<Self, String> {
-        let Some(path) = options.revoked.clone().filter(|_| verified) else {
-            return Ok(Self(None));
-        };
-        let files = vec![path.clone()];
-        Ok(Self(Some(Reloaded::new("revocation lists", files, move || files::revoked(&path))?)))
-    }
-
-    /// Reloads the file if it has changed. Call it before each handshake.
-    pub(crate) async fn refresh(&self) {
-        if let Some(revoked) = &self.0 {
-            revoked.get().await;
-        }
-    }
-
-    pub(crate) fn has_failed(&self) -> bool {
-        self.0.as_ref().is_some_and(|revoked| revoked.has_failed())
-    }
-
-    pub(crate) fn reloads(&self) -> u64 {
-        self.0.as_ref().map_or(0, |revoked| revoked.reloads())
-    }
-
-    fn contains(&self, serial: &IssuerAndSerial) -> bool {
-        self.0.as_ref().is_some_and(|revoked| revoked.current().contains(serial))
-    }
-}
-
-impl fmt::Debug for Revocations {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Revocations").finish_non_exhaustive()
-    }
 }
 
 impl Trust {
