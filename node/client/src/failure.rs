@@ -41,6 +41,8 @@ pub enum Exit {
     Interrupted,
     /// The output could not be written.
     Output,
+    /// The command did only part of its work. etcdctl has no such code.
+    Partial,
     /// The arguments are invalid.
     Arguments,
     /// Ctrl-C, when the parent process ignores `SIGINT`. Shells report the same code for the
@@ -62,6 +64,7 @@ impl Exit {
             Self::Feature => 4,
             Self::Interrupted => 5,
             Self::Output => 6,
+            Self::Partial => 7,
             Self::Arguments => 128,
             Self::CtrlC => 130,
             Self::Terminated => 143,

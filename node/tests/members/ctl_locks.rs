@@ -10,6 +10,7 @@ use crate::common::secured::Secured;
 use crate::common::session::{Session, Stream, compare, compare_servers};
 use crate::common::tls::QUORATE;
 use crate::common::{Server, wait};
+use crate::ctl_revert::{command, ctl};
 
 /// Waits until exactly `count` keys have this prefix.
 fn wait_keys(run: &Session, prefix: &str, count: usize) {
@@ -72,6 +73,69 @@ fn locks_that_are_lost() {
         drop(killed);
         run.ctl("lock a -- echo mine");
     });
+}
+
+/// Runs a script under the lock `a`. Returns the lock's key, which the script must print.
+fn hold(server: &Server, ttl: u32, script: &str) -> (Stream, String) {
+    let mut command = command(server, &format!("lock a --ttl {ttl} -- sh -c"));
+    command.arg(script).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut holder = Stream::new(command.spawn().unwrap(), "lock");
+    let key = holder.next_lines(1).concat().trim_end().to_owned();
+    (holder, key)
+}
+
+/// The work runs in a child of the shell. It reports SIGTERM, and exits with 0.
+#[cfg(target_os = "linux")]
+const NESTED_WORK: &str = r#"(trap 'echo terminated; exit 0' TERM; echo "$ETCD_LOCK_KEY"
+    while :; do sleep 0.1; done); echo continued"#;
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_lost_lock_terminates_its_command_and_the_children() {
+    let mut server = Server::single();
+    server.run();
+    let assert_terminated = |mut holder: Stream, cause: &str| {
+        assert_eq!(holder.next_lines(1), ["terminated\n"]);
+        let (code, errors) = holder.wait_for_exit();
+        assert!(code == Some(7) && errors.contains(cause), "{code:?}: {errors}");
+    };
+    // With this TTL, no renewal is due that could reveal the loss.
+    let (holder, key) = hold(&server, 3600, NESTED_WORK);
+    ctl(&server, &format!("lease revoke {}", key.strip_prefix("a/").unwrap()));
+    assert_terminated(holder, "was revoked");
+    let (holder, key) = hold(&server, 3600, NESTED_WORK);
+    ctl(&server, &format!("del {key}"));
+    assert_terminated(holder, "its key was deleted");
+    let (holder, _) = hold(&server, 5, NESTED_WORK);
+    server.kill();
+    assert_terminated(holder, "not renewed in time");
+}
+
+#[test]
+fn a_lock_that_is_lost_as_its_command_finishes_is_reported() {
+    let mut server = Server::single();
+    server.run();
+    let delete = format!("{} --endpoints {} del", QUORATE.join(" "), server.client_url);
+    let script = format!("trap '' TERM; echo $ETCD_LOCK_KEY; exec {delete} $ETCD_LOCK_KEY");
+    assert_eq!(hold(&server, 3600, &script).0.wait_for_exit().0, Some(7));
+}
+
+#[test]
+fn a_command_outlasts_a_compaction_and_a_restart_within_the_ttl() {
+    let mut server = Server::single();
+    server.run();
+    let directory = tempfile::tempdir().unwrap();
+    let done = directory.path().join("done");
+    let script = format!("echo $ETCD_LOCK_KEY; until [ -e {done:?} ]; do sleep 0.1; done");
+    let (mut holder, _) = hold(&server, 3600, &script);
+    ctl(&server, "put b 1; put b 2; put b 3; compaction 5");
+    server.kill();
+    server.run();
+    let watching = "etcd_debugging_mvcc_watcher_total 1\n";
+    wait("the holder's watch", || server.get("/metrics").1.contains(watching).then_some(()));
+    fs::write(&done, "").unwrap();
+    let (code, errors) = holder.wait_for_exit();
+    assert_eq!(code, Some(0), "{errors}");
 }
 
 /// etcdctl 3.4 exits with 1 for any failure of the command.

@@ -32,7 +32,8 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::event::EventType;
 
-use super::{keep_alive, kv, watch};
+use super::keep_alive::{self, Loss};
+use super::{kv, watch};
 
 /// The error of a command that was interrupted while it waited.
 pub(crate) const CANCELED: &str = "context canceled";
@@ -93,11 +94,27 @@ impl<'a> Contender<'a> {
     }
 
     /// Keeps the lease alive, and returns once it is lost.
-    pub(crate) async fn expired(&self) {
-        // Only the callback can cause an error.
-        let _ =
+    pub(crate) async fn expired(&self) -> Loss {
+        let loss =
             keep_alive::renew_until_lost(self.client, self.lease, Some(self.ttl), |_| Ok(())).await;
         self.has_expired.set(true);
+        loss.unwrap_or(Loss::Unrenewed)
+    }
+
+    /// Returns once the key that was read in `own` has been deleted. Errors prove nothing, so they
+    /// are retried.
+    pub(crate) async fn deleted(&self, own: &RangeResponse) {
+        let mut seen = revision(own.header);
+        loop {
+            if self.wait_deleted(self.key.clone(), seen + 1).await.is_err() {
+                tokio::time::sleep(self.ttl / 3).await;
+            }
+            match self.read_own_key().await {
+                Ok(now) if !is_same_key(own, &now) => return,
+                Ok(now) => seen = revision(now.header),
+                Err(_) => tokio::time::sleep(self.ttl / 3).await,
+            }
+        }
     }
 
     /// Creates the key, and waits until it is the oldest. Returns the revision at which that was
@@ -201,4 +218,10 @@ fn first_created(part: Option<&ResponseOp>) -> Option<i64> {
             None
         }
     }
+}
+
+/// Returns whether two reads of a key show that it was not deleted between them.
+pub(crate) fn is_same_key(earlier: &RangeResponse, later: &RangeResponse) -> bool {
+    let created = |read: &RangeResponse| read.kvs.first().map(|kv| kv.create_revision);
+    created(earlier) == created(later)
 }

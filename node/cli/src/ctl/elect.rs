@@ -81,12 +81,12 @@ async fn campaign(
     let kv = tokio::select! {
         won = win => won?,
         _ = &mut signal => return Err(failed(CANCELED)),
-        () = &mut lease_lost => return Err(expired()),
+        _ = &mut lease_lost => return Err(expired()),
     };
     printer.get(&kv, false)?;
     tokio::select! {
         _ = &mut signal => Ok(()),
-        () = &mut lease_lost => Err(expired()),
+        _ = &mut lease_lost => Err(expired()),
     }
 }
 

@@ -6,12 +6,13 @@
 //!            v                          |
 //!   open --> send --> TTL > 0: print ---+
 //!    ^        |
-//!    |        +----> TTL 0, rejected, or no response within the TTL: lost
+//!    |        +----> TTL 0, or no renewal within the TTL: lost
 //!    +-- broken, or silent for a quarter of the TTL while there are other endpoints
 //! ```
 //!
 //! Only a response proves that a lease is alive. If none arrives within the last reported TTL, the
-//! lease is considered lost, even if the server still has it.
+//! lease is considered lost, even if the server still has it. The holder of a lock must give up
+//! before the server can, so it counts from the request, and keeps a margin.
 
 use std::io::Write;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use std::time::Duration;
 use clap::Args;
 use quorate_client::client::{self, Client, Connected};
 use quorate_client::failure::{Exit, Failure};
-use quorate_client::status::refusal;
+use quorate_client::log::log;
+use quorate_client::status::{error_text, refusal};
 use quorate_common::grpc::stubs::etcdserverpb::lease_client::LeaseClient;
 use quorate_core::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -39,6 +41,21 @@ pub(crate) struct Flags {
     once: bool,
 }
 
+/// How a lease was lost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Loss {
+    /// The cluster has reported that it is gone.
+    Gone,
+    /// No renewal succeeded in time, so it may expire.
+    Unrenewed,
+}
+
+/// A holder gives up when one of this many parts of the TTL is left.
+const MARGIN_PARTS: u32 = 10;
+
+/// The pause before a rejected renewal is retried.
+const REJECTION_PAUSE: Duration = Duration::from_millis(500);
+
 /// `lease keep-alive <id>`
 pub(crate) async fn keep_alive(
     flags: &Flags,
@@ -52,8 +69,14 @@ pub(crate) async fn keep_alive(
     if flags.once {
         return renew_once(Renewer::new(&client, id), printer).await;
     }
-    renew_until_lost(&client, id, None, |response| printer.lease_keep_alive(response)).await?;
-    printer.lease_gone(id)
+    let show = |response: &LeaseKeepAliveResponse| printer.lease_keep_alive(response);
+    match renew_until_lost(&client, id, None, show).await? {
+        Loss::Gone => printer.lease_gone(id),
+        Loss::Unrenewed => {
+            let text = "the lease could not be renewed within its TTL, and may have expired";
+            Err(Failure::new(Exit::Partial, text))
+        }
+    }
 }
 
 async fn renew_once(
@@ -72,32 +95,37 @@ async fn renew_once(
     printer.lease_keep_alive(&response)
 }
 
-/// Renews a lease periodically, and passes each response to `show`. Returns `Ok` once the lease is
-/// lost.
+/// Renews a lease periodically until it is lost, and passes each response to `show`.
 ///
-/// `granted` is the TTL of a lease that was just granted. Without it, the first response has no
-/// deadline.
+/// `granted` is the TTL of a lease that was just granted to the caller, its holder. Without it, the
+/// first response has no deadline.
 pub(crate) async fn renew_until_lost(
     client: &Client,
     id: i64,
     granted: Option<Duration>,
     mut show: impl FnMut(&LeaseKeepAliveResponse) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+) -> Result<Loss, Failure> {
     let mut renewer = Renewer::new(client, id);
-    let mut deadline = granted.and_then(|ttl| renewer.reset_deadline(ttl));
+    let mut last_ttl = granted;
     loop {
-        let renewal = renewer.renew();
+        let deadline = last_ttl.and_then(|ttl| match granted {
+            Some(_) => renewer.sent_at.checked_add(ttl - ttl / MARGIN_PARTS),
+            None => renewer.renewed_at.checked_add(ttl),
+        });
+        if let Some(ttl) = last_ttl {
+            renewer.failover_timeout = renewer.failover_timeout.map(|_| ttl / 4);
+        }
         let response = match deadline {
-            None => renewal.await,
-            Some(deadline) => match tokio::time::timeout_at(deadline, renewal).await {
+            None => renewer.renew().await.map_err(|status| refusal(&status))?,
+            Some(deadline) => match tokio::time::timeout_at(deadline, renewer.insist()).await {
                 Ok(response) => response,
-                Err(_) => return Ok(()),
+                Err(_) => return Ok(Loss::Unrenewed),
             },
         };
-        let Some((response, ttl)) = response.ok().and_then(with_ttl) else { return Ok(()) };
-        deadline = renewer.reset_deadline(ttl);
+        let Some((response, ttl)) = with_ttl(response) else { return Ok(Loss::Gone) };
+        last_ttl = Some(ttl);
         show(&response)?;
-        tokio::time::sleep(ttl / 3).await;
+        tokio::time::sleep((ttl / 3).saturating_sub(renewer.sent_at.elapsed())).await;
     }
 }
 
@@ -119,6 +147,10 @@ struct Renewer<'a> {
     failover_timeout: Option<Duration>,
     /// Whether the token was rejected since the last response.
     token_rejected: bool,
+    /// When the latest request was sent. The server resets the lease's timer after that.
+    sent_at: Instant,
+    /// When the latest response arrived.
+    renewed_at: Instant,
 }
 
 struct Stream {
@@ -129,13 +161,33 @@ struct Stream {
 impl<'a> Renewer<'a> {
     fn new(client: &'a Client, id: i64) -> Self {
         let (endpoint, failover_timeout) = (client.current_endpoint(), client.failover_timeout());
-        Self { client, id, endpoint, stream: None, failover_timeout, token_rejected: false }
+        Self {
+            client,
+            id,
+            endpoint,
+            stream: None,
+            failover_timeout,
+            token_rejected: false,
+            sent_at: Instant::now(),
+            renewed_at: Instant::now(),
+        }
     }
 
-    /// Adapts the failover timeout to a fresh TTL, and returns the lease's deadline.
-    fn reset_deadline(&mut self, ttl: Duration) -> Option<Instant> {
-        self.failover_timeout = self.failover_timeout.map(|_| ttl / 4);
-        Instant::now().checked_add(ttl)
+    /// Renews the lease, and retries even after a rejection, because the lease is still valid.
+    async fn insist(&mut self) -> LeaseKeepAliveResponse {
+        let mut has_warned = false;
+        loop {
+            let status = match self.renew().await {
+                Ok(response) => return response,
+                Err(status) => status,
+            };
+            if !has_warned {
+                log("warn", &format!("cannot renew the lease: {}", error_text(&status)));
+                has_warned = true;
+            }
+            self.endpoint += 1;
+            tokio::time::sleep(REJECTION_PAUSE).await;
+        }
     }
 
     /// Renews the lease, failing over until it gets a response or a permanent error.
@@ -156,6 +208,7 @@ impl<'a> Renewer<'a> {
             match attempt {
                 Ok(Some(response)) => {
                     self.token_rejected = false;
+                    self.renewed_at = Instant::now();
                     return Ok(response);
                 }
                 Err(status)
@@ -180,6 +233,7 @@ impl<'a> Renewer<'a> {
         let mut stream = match self.stream.take() {
             // If the stream is closed, the read below reports the error.
             Some(stream) => {
+                self.sent_at = Instant::now();
                 let _ = stream.requests.send(request);
                 stream
             }
@@ -196,6 +250,7 @@ impl<'a> Renewer<'a> {
         let Connected { channel, place: endpoint } = self.client.connect(self.endpoint).await?;
         self.endpoint = endpoint;
         let (requests, outgoing) = unbounded_channel();
+        self.sent_at = Instant::now();
         let _ = requests.send(first);
         let outgoing = client::with_leader(UnboundedReceiverStream::new(outgoing));
         let responses = LeaseClient::new(channel).lease_keep_alive(outgoing).await?.into_inner();

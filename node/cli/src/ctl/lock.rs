@@ -8,11 +8,14 @@
 //! SIGINT and SIGTERM release the lock, except while a command runs: releasing it before the
 //! guarded work finishes would break mutual exclusion. The terminal delivers Ctrl-C to the command
 //! directly.
+//!
+//! The lock is lost if its key is deleted, or its lease is not renewed in time. The command is then
+//! terminated. Difference from etcd: etcdctl lets it continue, and exits with its status.
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::process::{Command, Stdio};
 
 use clap::Args;
@@ -22,9 +25,10 @@ use quorate_client::log::log;
 use quorate_common::runtime::wait_for_signal;
 use quorate_core::api::etcdserverpb::RangeResponse;
 
-use super::contender::{CANCELED, Contender};
+use super::contender::{CANCELED, Contender, is_same_key};
+use super::keep_alive::Loss;
 use super::print::Printer;
-use super::program::{self, Failed};
+use super::program::{Failed, Running};
 use super::settings::Settings;
 
 /// The flags of `lock`.
@@ -67,8 +71,8 @@ fn positive(ttl: i64) -> i64 {
     DEFAULT_TTL
 }
 
-/// Acquires the lock, and holds it until the command exits or, without one, until a signal or
-/// expiry.
+/// Acquires the lock, and holds it until it is lost or the command exits. Without a command, a
+/// signal releases it.
 async fn hold(
     contender: &Contender<'_>,
     program: &[Vec<u8>],
@@ -79,24 +83,58 @@ async fn hold(
     let (revision, own_key) = tokio::select! {
         acquired = acquire(contender) => acquired?,
         _ = &mut signal => return Err(failed(CANCELED)),
-        () = &mut expired => return Err(failed(EXPIRED)),
+        _ = &mut expired => return Err(failed(EXPIRED)),
     };
+    let mut lost = pin!(async {
+        tokio::select! {
+            loss = expired => loss,
+            () = contender.deleted(&own_key) => Loss::Gone,
+        }
+    });
     if let Some((name, args)) = program.split_first() {
-        let mut program = pin!(program::run(command(name, args, contender, revision)));
-        let result = tokio::select! {
-            result = &mut program => result,
-            () = &mut expired => {
-                log("warn", "the lock has expired while the command runs: others can acquire it");
-                program.await
-            }
-        };
-        return result.map_err(failure);
+        let running = Running::start(command(name, args, contender, revision)).map_err(failure)?;
+        return supervise(running, contender, &own_key, lost).await;
     }
     printer.get(&own_key, false)?;
     tokio::select! {
         _ = &mut signal => Ok(()),
-        () = &mut expired => Err(failed(EXPIRED)),
+        _ = &mut lost => Err(failed(EXPIRED)),
     }
+}
+
+/// Waits for the command, and terminates it if the lock is lost.
+async fn supervise(
+    mut running: Running,
+    contender: &Contender<'_>,
+    own_key: &RangeResponse,
+    mut lost: Pin<&mut impl Future<Output = Loss>>,
+) -> Result<(), Failure> {
+    let result = tokio::select! {
+        biased;
+        loss = &mut lost => {
+            log("warn", "the lock is lost: terminating the command");
+            running.terminate().await;
+            return Err(lost_while_running(loss));
+        }
+        result = running.wait() => result,
+    };
+    // The news of a deletion may still be on its way. An outage from now on does not matter,
+    // because the command has finished within the TTL.
+    let is_lost = tokio::select! {
+        now = contender.read_own_key() => now.is_ok_and(|now| !is_same_key(own_key, &now)),
+        loss = lost => loss == Loss::Gone,
+    };
+    if is_lost { Err(lost_while_running(Loss::Gone)) } else { result.map_err(failure) }
+}
+
+fn lost_while_running(loss: Loss) -> Failure {
+    let cause = match loss {
+        Loss::Gone => "its key was deleted, or its lease expired or was revoked",
+        Loss::Unrenewed => {
+            "its lease was not renewed in time; a larger --ttl tolerates longer outages"
+        }
+    };
+    Failure::new(Exit::Partial, format!("the lock was lost while the command ran: {cause}"))
 }
 
 /// Waits for the lock. Returns the revision at which it was acquired, and the lock's key.

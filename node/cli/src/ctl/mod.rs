@@ -28,6 +28,7 @@ mod lock;
 mod member;
 mod mirror;
 mod print;
+mod process_tree;
 mod program;
 mod quota_usage;
 mod revert;

@@ -1,12 +1,22 @@
-//! Runs child processes, and describes their failures as Go does.
+//! Runs and terminates child processes, and describes their failures as Go does.
 
 use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
 
 use quorate_common::go;
+use rustix::process::{Pid, Signal};
+use tokio::task::JoinHandle;
+
+use super::process_tree::ProcessTree;
+
+/// The time from SIGTERM to SIGKILL.
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// How often the processes of a terminated command are listed.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The failure of a child process.
 #[derive(PartialEq, Eq, Debug)]
@@ -17,17 +27,56 @@ pub(crate) struct Failed {
     pub reason: String,
 }
 
+/// A child process.
+pub(crate) struct Running {
+    pid: Pid,
+    status: JoinHandle<io::Result<ExitStatus>>,
+}
+
 /// Runs a command to completion, without blocking the runtime.
-pub(crate) async fn run(mut command: Command) -> Result<(), Failed> {
-    let name = command.get_program().to_owned();
-    let status = tokio::task::spawn_blocking(move || command.status()).await;
-    let reason = match status {
-        Ok(Ok(status)) if status.success() => return Ok(()),
-        Ok(Ok(status)) => return Err(exit_failure(status)),
-        Ok(Err(reason)) => not_started(&name, &reason),
-        Err(reason) => reason.to_string(),
-    };
-    Err(Failed { code: None, reason })
+pub(crate) async fn run(command: Command) -> Result<(), Failed> {
+    Running::start(command)?.wait().await
+}
+
+impl Running {
+    /// Starts a command.
+    pub(crate) fn start(mut command: Command) -> Result<Self, Failed> {
+        let mut child = command.spawn().map_err(|error| Failed {
+            code: None,
+            reason: not_started(command.get_program(), &error),
+        })?;
+        let pid = Pid::from_child(&child);
+        Ok(Self { pid, status: tokio::task::spawn_blocking(move || child.wait()) })
+    }
+
+    /// Waits until the process exits. This is cancel safe.
+    pub(crate) async fn wait(&mut self) -> Result<(), Failed> {
+        let reason = match (&mut self.status).await {
+            Ok(Ok(status)) if status.success() => return Ok(()),
+            Ok(Ok(status)) => return Err(exit_failure(status)),
+            Ok(Err(reason)) => reason.to_string(),
+            Err(reason) => reason.to_string(),
+        };
+        Err(Failed { code: None, reason })
+    }
+
+    /// Sends SIGTERM to the process and its descendants, and waits for them. Those that outlast the
+    /// grace period get SIGKILL.
+    pub(crate) async fn terminate(self) {
+        if self.status.is_finished() {
+            return;
+        }
+        let mut tree = ProcessTree::of(self.pid);
+        tree.signal(Signal::TERM);
+        let start = Instant::now();
+        while !tree.is_empty() {
+            if start.elapsed() >= GRACE_PERIOD {
+                return tree.signal(Signal::KILL);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            tree.refresh();
+        }
+    }
 }
 
 fn exit_failure(status: ExitStatus) -> Failed {
