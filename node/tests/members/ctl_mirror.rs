@@ -48,15 +48,20 @@ fn quorate() -> (Server, String) {
 fn fill(endpoint: &str, prefix: &str, count: usize) {
     let lines: Vec<_> = (0..count).map(|n| format!("put {prefix}{n} value-{n}\n")).collect();
     for puts in lines.chunks(100) {
-        let mut child = command(&QUORATE, endpoint, "txn")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
-        let text = format!("\n{}\n\n", puts.concat());
-        std::io::Write::write_all(&mut child.stdin.take().unwrap(), text.as_bytes()).unwrap();
-        assert!(child.wait().unwrap().success());
+        txn(endpoint, &puts.concat());
     }
+}
+
+/// Runs a transaction of these lines.
+fn txn(endpoint: &str, lines: &str) {
+    let mut child = command(&QUORATE, endpoint, "txn")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let text = format!("\n{lines}\n\n");
+    std::io::Write::write_all(&mut child.stdin.take().unwrap(), text.as_bytes()).unwrap();
+    assert!(child.wait().unwrap().success());
 }
 
 /// Waits until the copy equals the source, and fails if it stops changing before that. etcdctl
@@ -131,6 +136,35 @@ fn mirror_starts_at_rev_and_survives_restarts_of_both_servers() {
 }
 
 #[test]
+fn a_revision_that_changes_a_key_twice_is_mirrored() {
+    let ((_source, from), (_copy, to)) = (quorate(), quorate());
+    txn(&from, "put a/1 old\nput a/2 old\n");
+    txn(&from, "del a/ --from-key\nput a/1 new\n");
+    txn(&from, "put a/3 brief\ndel a/3 --from-key\n");
+    ctl(&from, "put a/4 last");
+    let _mirror = mirror(&QUORATE, &from, &format!("--rev 2 {to}"));
+    let expected = "a/1\nnew\na/4\nlast\n";
+    wait("the copy", || (ctl(&to, "get --prefix a/") == expected).then_some(()));
+}
+
+#[test]
+fn the_advice_after_a_compaction_removes_deleted_keys_and_no_others() {
+    let ((_source, from), (_copy, to)) = (quorate(), quorate());
+    // Each side has more than one page, and the stale keys lie before, among and after the others.
+    fill(&from, "a/k", 1100);
+    fill(&to, "b/k1-stale", 1100);
+    txn(&to, "put b/ stale\nput b/k7 old\nput b/z stale\nput b own\nput b0 own\n");
+    ctl(&from, "compaction 5");
+    let line = format!("--prefix a/ --dest-prefix b/ {to}");
+    let (_, advice) = run_to_exit(command(&QUORATE, &from, &format!("make-mirror --rev 2 {line}")));
+    assert!(advice.contains("start again with --prune and without --rev"), "{advice}");
+    let _mirror = mirror(&QUORATE, &from, &format!("--prune {line}"));
+    let expected = ctl(&from, "get --prefix a/").replace("a/", "b/");
+    let expected = format!("b\nown\n{expected}b0\nown\n");
+    wait("the copy", || (ctl(&to, "get --prefix b") == expected).then_some(()));
+}
+
+#[test]
 fn mirror_reports_compaction_and_invalid_arguments() {
     let (_server, endpoint) = quorate();
     for value in ["1", "2", "3"] {
@@ -147,6 +181,7 @@ fn mirror_reports_compaction_and_invalid_arguments() {
             "Error: `--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose \
              one\n",
         ),
+        ("--prune --rev 2 HERE", 128, "which --rev skips; remove one of them\n"),
         ("--max-txn-ops -1 HERE", 1, "parsing \"-1\": invalid syntax\n\n"),
         ("--dest-cert x HERE", 1, "Error: --dest-cert and --dest-key must be given together\n"),
     ];

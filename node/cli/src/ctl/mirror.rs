@@ -11,12 +11,14 @@
 //! - A write with an unknown outcome is retried, which is idempotent. Broken connections therefore
 //!   do not affect the copy, unless the first attempt takes effect late (CO-6).
 //!
-//! The mirror exits with an error if the source compacts changes that it has not copied yet.
+//! The mirror exits with an error if the source compacts changes that it has not copied yet. The
+//! deletes among them are then unknown, so `--prune` compares each page with the destination.
 //!
 //! Difference from etcd: with `--rev`, etcdctl does not default the destination prefix to
 //! `--prefix`.
 
 use std::cell::Cell;
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
@@ -31,6 +33,7 @@ use quorate_client::log::log;
 use quorate_client::settings::Settings as ClientSettings;
 use quorate_client::status::refusal;
 use quorate_client::watchers::Watchers;
+use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
 use quorate_core::api::etcdserverpb::request_op::Request;
 use quorate_core::api::etcdserverpb::{
@@ -77,6 +80,9 @@ pub(crate) struct Flags {
     /// Mirror only keys with this prefix
     #[arg(long, default_value = "")]
     prefix: OsString,
+    /// In the initial copy, delete the keys under the destination's prefix that the source lacks
+    #[arg(long)]
+    prune: bool,
     /// Skip the initial copy and mirror from this revision
     #[arg(long, default_value_t)]
     rev: i64,
@@ -110,6 +116,10 @@ pub(crate) async fn make_mirror(
         (false, []) => prefix,
         (false, other) => other,
     };
+    if flags.prune && flags.rev > 1 {
+        let text = "--prune needs the initial copy, which --rev skips; remove one of them";
+        return Err(Failure::new(Exit::Arguments, text));
+    }
     // If both passwords are missing, prompt for the destination's first.
     let destination = destination_settings(flags, endpoint, settings)?;
     let destination = Client::with_given_timeout(&destination)?;
@@ -124,13 +134,30 @@ pub(crate) async fn make_mirror(
         prefix,
         destination: Destination { client: destination, channel: None },
         dest_prefix,
+        prunes: flags.prune,
         max_txn_ops,
         copied: &copied,
     };
-    tokio::select! {
+    let result = tokio::select! {
         result = mirror.run(flags.rev) => result,
         result = report_progress(&copied, printer) => result,
+    };
+    if result.as_ref().is_err_and(|failure| failure.text == watch::COMPACTED) {
+        log("warn", &compaction_advice(dest_prefix));
     }
+    result
+}
+
+fn compaction_advice(dest_prefix: &[u8]) -> String {
+    let keys = match dest_prefix {
+        [] => "every key".to_owned(),
+        prefix => format!("every key with the prefix {}", go::quote(prefix)),
+    };
+    format!(
+        "the source compacted revisions that were not mirrored yet: start again with --prune and \
+         without --rev. That copies all keys, and deletes {keys} at the destination that it did \
+         not copy. If other writers have such keys, mirror to an unused --dest-prefix instead"
+    )
 }
 
 /// Returns how to connect to the destination. The timeouts are those of the source.
@@ -173,6 +200,8 @@ struct Mirror<'a> {
     destination: Destination,
     /// Replaces `prefix` at the destination.
     dest_prefix: &'a [u8],
+    /// Whether the initial copy deletes the other keys under `dest_prefix`.
+    prunes: bool,
     max_txn_ops: usize,
     /// How many puts and deletes were copied.
     copied: &'a Cell<u64>,
@@ -190,6 +219,7 @@ impl Mirror<'_> {
     /// Copies all keys as they are at one revision, which it returns.
     async fn copy_keys(&mut self) -> Result<i64, Failure> {
         let (mut key, range_end) = kv::prefix(self.prefix);
+        let (mut dest_start, dest_end) = kv::prefix(self.dest_prefix);
         let mut revision = 0;
         loop {
             let range_end = range_end.clone();
@@ -204,16 +234,50 @@ impl Mirror<'_> {
             if revision == 0 {
                 revision = client::revision(page.header);
             }
-            let mut rest = page.kvs.as_slice();
-            while !rest.is_empty() {
-                let (puts, tail) = rest.split_at(batch_len(rest, self.max_txn_ops));
-                let puts = puts.iter().map(|kv| self.put(kv)).collect();
+            for batch in batches(&page.kvs, self.max_txn_ops) {
+                let puts = batch.iter().map(|kv| self.put(kv)).collect();
                 self.write(puts).await?;
-                rest = tail;
             }
-            match page.kvs.last() {
-                Some(last) if page.more => key = [&last.key, kv::ZERO].concat().into(),
-                Some(_) | None => return Ok(revision),
+            let Some(last) = page.kvs.last().filter(|_| page.more) else {
+                self.prune(dest_start, dest_end, &page.kvs).await?;
+                return Ok(revision);
+            };
+            key = successor(&last.key);
+            let page_end = successor(&self.key(last));
+            self.prune(dest_start, page_end.clone(), &page.kvs).await?;
+            dest_start = page_end;
+        }
+    }
+
+    /// With `--prune`, deletes the destination's keys in a range, except the copies of `originals`.
+    async fn prune(
+        &mut self,
+        key: Bytes,
+        range_end: Bytes,
+        originals: &[KeyValue],
+    ) -> Result<(), Failure> {
+        if !self.prunes {
+            return Ok(());
+        }
+        let copies: HashSet<Vec<u8>> = originals.iter().map(|kv| self.key(kv).into()).collect();
+        let mut request = RangeRequest {
+            key,
+            range_end,
+            limit: PAGE_SIZE,
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        loop {
+            let mut page = kv::range(&self.destination.client, request.clone()).await?;
+            if let Some(last) = page.kvs.last() {
+                request.key = successor(&last.key);
+            }
+            page.kvs.retain(|kv| !copies.contains(&kv.key[..]));
+            for batch in batches(&page.kvs, self.max_txn_ops) {
+                self.write(batch.iter().map(|kv| delete(kv.key.clone())).collect()).await?;
+            }
+            if !page.more {
+                return Ok(());
             }
         }
     }
@@ -226,20 +290,13 @@ impl Mirror<'_> {
         loop {
             let response = changes.next().await.answer;
             if response.canceled {
-                if response.compact_revision != 0 {
-                    log(
-                        "warn",
-                        "the source compacted revisions that were not mirrored yet: start again \
-                         without --rev to copy all keys first",
-                    );
-                }
                 return Err(Failure::new(Exit::Error, watch::reason(&response)));
             }
-            let max = self.max_txn_ops;
-            let revisions = response.events.chunk_by(|a, b| revision_of(a) == revision_of(b));
-            for events in revisions.flat_map(|events| events.chunks(max)) {
-                let changes = events.iter().filter_map(|event| self.change(event)).collect();
-                self.write(changes).await?;
+            for revision in response.events.chunk_by(|a, b| revision_of(a) == revision_of(b)) {
+                for events in last_of_each_key(revision).chunks(self.max_txn_ops) {
+                    let changes = events.iter().filter_map(|event| self.change(event)).collect();
+                    self.write(changes).await?;
+                }
             }
         }
     }
@@ -255,11 +312,7 @@ impl Mirror<'_> {
         let kv = event.kv.as_ref()?;
         Some(match event.r#type() {
             EventType::Put => self.put(kv),
-            EventType::Delete => {
-                let key = self.key(kv);
-                let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-                RequestOp { request: Some(Request::RequestDeleteRange(request)) }
-            }
+            EventType::Delete => delete(self.key(kv)),
         })
     }
 
@@ -274,6 +327,41 @@ impl Mirror<'_> {
     fn key(&self, kv: &KeyValue) -> Bytes {
         [self.dest_prefix, &kv.key[self.prefix.len()..]].concat().into()
     }
+}
+
+fn delete(key: Bytes) -> RequestOp {
+    let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
+    RequestOp { request: Some(Request::RequestDeleteRange(request)) }
+}
+
+/// Returns the first key after `key`.
+fn successor(key: &[u8]) -> Bytes {
+    [key, kv::ZERO].concat().into()
+}
+
+/// Keeps the last event of each key. A revision can change a key twice (TX-17), but the destination
+/// rejects a transaction that names it twice.
+fn last_of_each_key(events: &[Event]) -> Vec<&Event> {
+    let mut seen = HashSet::new();
+    let mut last = Vec::new();
+    for event in events.iter().rev() {
+        if seen.insert(event.kv.as_ref().map(|kv| &kv.key[..])) {
+            last.push(event);
+        }
+    }
+    last.reverse();
+    last
+}
+
+/// Splits key-values into transactions of at most `max` operations.
+fn batches(mut kvs: &[KeyValue], max: usize) -> Vec<&[KeyValue]> {
+    let mut batches = Vec::new();
+    while !kvs.is_empty() {
+        let (batch, rest) = kvs.split_at(batch_len(kvs, max));
+        batches.push(batch);
+        kvs = rest;
+    }
+    batches
 }
 
 /// Returns how many of the leading key-values fit in one transaction, and at least one.

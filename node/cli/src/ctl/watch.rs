@@ -48,7 +48,7 @@ pub(crate) struct Flags {
 }
 
 /// Messages for the two cancellation reasons that the server does not send as text.
-const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+pub(crate) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
 /// `watch`
