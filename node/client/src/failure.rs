@@ -20,6 +20,12 @@ impl Failure {
         self.text
     }
 
+    /// Marks the failure as partial if the command has done some of its work.
+    #[must_use]
+    pub fn partial_if(self, has_done_some: bool) -> Self {
+        if has_done_some { Self { exit: Exit::Partial, ..self } } else { self }
+    }
+
     /// Creates a failure that has already been reported.
     pub fn silent(exit: Exit) -> Self {
         Self::new(exit, "")

@@ -249,7 +249,7 @@ fn unreachable_endpoints(etcd: &Etcd) {
     assert!(start.elapsed() > Duration::from_secs(3), "both programs wait for the time given");
     let status = ["endpoint", "status", "--command-timeout=500ms", "--endpoints", &both];
     let (_, ours) = etcd.both(&status);
-    assert_eq!((ours.code, ours.error.as_str()), (Some(1), ""));
+    assert_eq!((ours.code, ours.error.as_str()), (Some(7), ""));
     assert!(ours.stdout.starts_with(&etcd.endpoint), "the others are shown: {ours:?}");
     let health = ["endpoint", "health", "--command-timeout=500ms", "--endpoints", &both];
     let (theirs, ours) = etcd.both(&health);

@@ -97,7 +97,7 @@ fn an_interrupted_check_reports_the_interruption() {
         wait("the first keys", || has_keys().filter(|has_keys| *has_keys));
         check.signal("TERM");
         let (code, error) = check.wait_for_exit();
-        assert_eq!(code, Some(1), "{error}");
+        assert_eq!(code, Some(7), "{error}");
         let text = "Error: the check stopped early, after ";
         assert!(error.starts_with(text) && error.ends_with(" of 10000 keys\n"), "{error}");
         assert!(!wait("an answer", has_keys), "keys are left");

@@ -280,9 +280,27 @@ fn without_a_quorum_endpoints_are_listed_and_timeouts_point_to_status() {
     for line in ["endpoint status --cluster", "endpoint health --cluster", "put k v"] {
         let output = ctl(&[&servers[0]], &format!("{line} --command-timeout=2s"));
         let [out, errors] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
-        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(output.status.code(), Some(if line.contains("status") { 7 } else { 1 }));
         assert_eq!(errors.matches("`quorate ctl status`").count(), 1, "{errors}");
         assert_eq!(out.contains(endpoint(&servers[0])), line.contains("status"), "{out}");
         assert_eq!(errors.contains(endpoint(&servers[2])), line.contains("--cluster"), "{errors}");
+    }
+}
+
+#[test]
+fn a_command_that_reaches_only_some_endpoints_is_partial() {
+    let mut server = Server::single();
+    server.run();
+    // A URL that is rejected fails without a timeout.
+    let (good, bad) = (server.client_url.as_str(), "ftp://127.0.0.1:1");
+    for line in ["endpoint status", "endpoint hashkv", "defrag"] {
+        let code = |endpoints: &[&str]| {
+            let mut command = quorate();
+            command.args(["ctl", "--command-timeout=30s", "--endpoints", &endpoints.join(",")]);
+            command.args(line.split(' '));
+            run_to_exit(command).0.unwrap()
+        };
+        assert_eq!([code(&[good]), code(&[good, bad])], [0, 7], "{line}");
+        assert!(![0, 7].contains(&code(&[bad])), "{line}");
     }
 }

@@ -26,6 +26,13 @@ pub(crate) fn ctl(server: &Server, lines: &str) -> String {
     lines.split("; ").map(run).collect()
 }
 
+/// Runs a revert that must skip keys. Returns its output, without the error.
+pub(crate) fn partial(server: &Server, line: &str) -> String {
+    let (code, output) = run_to_exit(command(server, line));
+    assert_eq!(code, Some(7), "{line}: {output}");
+    output.split_once("Error: the revert is incomplete").unwrap().0.to_owned()
+}
+
 pub(crate) fn revision(server: &Server) -> i64 {
     let response: serde_json::Value = serde_json::from_str(&ctl(server, "get x -w json")).unwrap();
     response["header"]["revision"].as_i64().unwrap()
@@ -85,7 +92,7 @@ fn only_the_accident_is_undone() {
         );
         assert_eq!(ctl(&line).split("Preview: 3 to restore").next().unwrap(), report);
         let line = line + " --yes";
-        assert_eq!(ctl(&line).split("Reverted").next().unwrap(), report);
+        assert_eq!(partial(&server, &line).split("Reverted").next().unwrap(), report);
         assert_eq!(
             ctl("get p r").replace('\n', " "),
             "p/changed old p/deleted old p/later new p/leased old p/same old p/unrelated new q bad "
@@ -93,7 +100,10 @@ fn only_the_accident_is_undone() {
         assert!(ctl(&format!("lease timetolive --keys {live}")).contains("p/leased"));
 
         ctl("del p/deleted");
-        assert!(ctl(&line).ends_with("0 restored, 0 deleted, 3 already reverted, 4 skipped\n"));
+        assert!(
+            partial(&server, &line)
+                .ends_with("0 restored, 0 deleted, 3 already reverted, 4 skipped\n")
+        );
         ctl(&format!("compaction {through}"));
         let (code, output) = run_to_exit(command(&server, &line));
         assert!(code == Some(1) && output.contains("compacted; `quorate utl archive"), "{output}");
@@ -125,7 +135,7 @@ async fn an_interrupted_revert_continues_and_spares_concurrent_writes() {
         ctl(&server, &format!("put {} concurrent; lease revoke {lease}", keys[2400]));
         let mut rest = String::new();
         report.read_to_string(&mut rest).unwrap();
-        assert!(second.wait().unwrap().success());
+        assert_eq!(second.wait().unwrap().code(), Some(7));
         assert!(rest.ends_with(" 2 skipped\n") && !rest.contains(" 0 already"));
         let all = server.client().await.all().await.kvs;
         assert_eq!((all.len(), &all[2400].value[..]), (keys.len(), &b"concurrent"[..]));
@@ -141,7 +151,7 @@ fn permission_for_the_prefix_is_enough() {
     ctl(&server, "put p/a 1; put p/b 1; del --prefix p/; put p/b 2; del p/b; put q 1");
     ctl(&server, "role add p; role grant-permission p readwrite p/ --prefix; user add u:u");
     ctl(&server, "user grant-role u p; user add root:r; user grant-role root root; auth enable");
-    let report = ctl(&server, "revert --user u:u --prefix p/ --rev 5 --through 6 --yes");
+    let report = partial(&server, "revert --user u:u --prefix p/ --rev 5 --through 6 --yes");
     assert!(report.ends_with("1 restored, 0 deleted, 0 already reverted, 2 skipped\n"), "{report}");
     assert!(report.contains("skip \"p/shared\": permission denied"), "{report}");
 }

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use crate::archive::{Archive, assert_contains, wait_archived};
 use crate::common::{Server, run_to_exit};
-use crate::ctl_revert::{command, ctl, grant, revision};
+use crate::ctl_revert::{command, ctl, grant, partial, revision};
 
 fn line(archive: &Archive, flags: &str) -> String {
     format!("revert --prefix p/ --archive {} {flags}", archive.url)
@@ -46,12 +46,18 @@ fn a_compacted_accident_is_undone_and_later_deletes_are_kept() {
     assert_contains(&preview, "--through 15 --yes");
 
     let apply = line(&archive, "--rev 7 --through 9 --yes");
-    assert_contains(&ctl(&member, &apply), "2 restored, 1 deleted, 0 already reverted, 3 skipped");
+    assert_contains(
+        &partial(&member, &apply),
+        "2 restored, 1 deleted, 0 already reverted, 3 skipped",
+    );
     assert_eq!(
         ctl(&member, "get p/ --prefix; compaction 16"),
         "p/d\n1\np/e\n1\ncompacted revision 16\n"
     );
-    assert_contains(&ctl(&member, &apply), "0 restored, 0 deleted, 3 already reverted, 3 skipped");
+    assert_contains(
+        &partial(&member, &apply),
+        "0 restored, 0 deleted, 3 already reverted, 3 skipped",
+    );
     assert_contains(&ctl(&member, &format!("lease timetolive {lease} --keys")), "p/e");
 }
 
@@ -122,7 +128,7 @@ fn the_cluster_may_change_and_compact_while_the_archive_lags() {
     ctl(&member, "put p/a 2; del p/a; put q 2; compaction 8");
     wait_archived(&member);
     update_copy();
-    assert!(revert.wait().unwrap().success(), "{:?}", Vec::from_iter(messages));
+    assert_eq!(revert.wait().unwrap().code(), Some(7), "{:?}", Vec::from_iter(messages));
     assert_eq!(ctl(&member, "get p/ --prefix"), "p/b\n1\n");
 }
 

@@ -63,7 +63,7 @@ fn one_member_reports_a_healthy_a_degraded_and_a_lost_cluster() {
     members[0].start();
     wait_for_status(&members[0], 9, "m1 is unreachable from m0 (no contact so far)");
     let endpoints = || ctl(&members[0], "endpoint status --cluster --command-timeout 2s");
-    wait_for(endpoints, 1, &members[1].client_url);
+    wait_for(endpoints, 7, &members[1].client_url);
 }
 
 #[test]

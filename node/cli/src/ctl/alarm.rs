@@ -41,7 +41,10 @@ pub(crate) async fn disarm(
     for alarm in send(&client, AlarmRequest::default()).await?.alarms {
         let action = AlarmAction::Deactivate.into();
         let request = AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm };
-        disarmed.alarms.extend(send(&client, request).await?.alarms);
+        match send(&client, request).await {
+            Ok(response) => disarmed.alarms.extend(response.alarms),
+            Err(failure) => return Err(failure.partial_if(!disarmed.alarms.is_empty())),
+        }
     }
     printer.alarms(&disarmed)
 }
@@ -61,13 +64,17 @@ pub(crate) async fn defragment(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let mut failed = false;
+    let mut has_finished_one = false;
     for endpoint in endpoint::endpoints(scope, settings).await? {
         let begin = Instant::now();
-        let response = Client::to(std::slice::from_ref(&endpoint), settings)?
+        let client = Client::to(std::slice::from_ref(&endpoint), settings);
+        let response = client
+            .map_err(|failure| failure.partial_if(has_finished_one))?
             .call(RetryPolicy::Never, |channel| async move {
                 MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
             })
             .await;
+        has_finished_one |= response.is_ok();
         let took = go::duration(begin.elapsed());
         match response {
             Ok(_) => printer
@@ -79,5 +86,5 @@ pub(crate) async fn defragment(
             }
         }
     }
-    if failed { Err(Failure::silent(Exit::Error)) } else { Ok(()) }
+    if failed { Err(Failure::silent(Exit::Error).partial_if(has_finished_one)) } else { Ok(()) }
 }

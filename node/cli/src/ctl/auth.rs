@@ -33,7 +33,7 @@ pub(crate) async fn enable(
     match send_enable(&client).await {
         Err(failure) if failure.text == NO_ROOT_ROLE => {
             grant_root(&client).await?;
-            send_enable(&client).await?;
+            send_enable(&client).await.map_err(|failure| failure.partial_if(true))?;
         }
         response => response?,
     }
@@ -59,7 +59,8 @@ async fn grant_root(client: &Client) -> Result<(), Failure> {
             let request = AuthUserGrantRoleRequest { user: ROOT.to_owned(), role: ROOT.to_owned() };
             AuthClient::new(channel).user_grant_role(request).await
         })
-        .await?;
+        .await
+        .map_err(|failure| failure.partial_if(true))?;
     Ok(())
 }
 

@@ -90,7 +90,7 @@ pub(crate) async fn status(
         }
     }
     printer.endpoint_status(&list)?;
-    if failed { Err(Failure::silent(Exit::Error)) } else { Ok(()) }
+    if failed { Err(Failure::silent(Exit::Error).partial_if(!list.is_empty())) } else { Ok(()) }
 }
 
 /// `endpoint health`
@@ -136,7 +136,7 @@ pub(crate) async fn hash_kv(
         }
     }
     printer.endpoint_hash_kv(&list)?;
-    failed
+    failed.map_err(|failure| failure.partial_if(!list.is_empty()))
 }
 
 /// Queries all endpoints concurrently, since each unresponsive one takes the full timeout.

@@ -176,12 +176,17 @@ async fn get_streamed(
         .await?;
     let value_only = prints_values_only(flags, settings)?;
     let mut response = RangeResponse::default();
+    let mut has_printed = false;
     loop {
-        let page = client.in_time(pages.message()).await?;
-        let page = page.map_err(|status| Failure::new(Exit::Error, error_text(&status)))?;
+        let page = client
+            .in_time(pages.message())
+            .await
+            .and_then(|page| page.map_err(|status| Failure::new(Exit::Error, error_text(&status))));
+        let page = page.map_err(|failure| failure.partial_if(has_printed))?;
         let Some(page) = page.and_then(|page| page.range_response) else { break };
         if settings.format == Format::Simple {
             printer.get(&page, value_only)?;
+            has_printed = true;
             continue;
         }
         // Only the last chunk has the fields other than `kvs`.

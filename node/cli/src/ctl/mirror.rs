@@ -145,7 +145,7 @@ pub(crate) async fn make_mirror(
     if result.as_ref().is_err_and(|failure| failure.text == watch::COMPACTED) {
         log("warn", &compaction_advice(dest_prefix));
     }
-    result
+    result.map_err(|failure| failure.partial_if(copied.get() > 0))
 }
 
 fn compaction_advice(dest_prefix: &[u8]) -> String {

@@ -50,10 +50,8 @@ pub(crate) async fn check(
     let outcome = load.run(&check.client, |done| bar.set_position(done)).await;
     bar.finish_and_clear();
     let after = measure(settings, "after", printer).await;
-    let revision = check.delete_keys().await?;
+    check.clean_up(printer).await?;
     let (tally, after) = (outcome?.tally, after?);
-    check.compact(revision, printer).await?;
-    check.defragment(printer).await?;
     let errors = error_lines(&tally);
     for line in &errors {
         printer.line(line)?;
@@ -64,7 +62,7 @@ pub(crate) async fn check(
     let done = tally.latencies.len();
     if done < total {
         let text = format!("the check stopped early, after {done} of {total} keys");
-        return Err(Failure::new(Exit::Error, text));
+        return Err(Failure::new(Exit::Partial, text));
     }
     let used = (after - before) / f64::from(1 << 20);
     printer.line(&format!("PASS: Approximate system memory used : {used:.2} MB."))

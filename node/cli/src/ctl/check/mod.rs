@@ -80,6 +80,19 @@ impl<'a> Check<'a> {
         Ok(Self { client: client.within(REQUEST_TIMEOUT), flags, settings })
     }
 
+    /// Deletes the test keys, and compacts and defragments as the flags say.
+    async fn clean_up(&self, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
+        let revision = self.delete_keys().await.map_err(|Failure { text, .. }| {
+            let prefix = shell::quote(&self.flags.prefix);
+            let text = format!(
+                "cannot delete the test keys: {text}; remove them with `del --prefix {prefix}`"
+            );
+            Failure::new(Exit::Partial, text)
+        })?;
+        self.compact(revision, printer).await.map_err(|failure| failure.partial_if(true))?;
+        self.defragment(printer).await.map_err(|failure| failure.partial_if(true))
+    }
+
     /// Deletes the test keys, and returns the resulting revision.
     async fn delete_keys(&self) -> Result<i64, Failure> {
         let (key, range_end) = kv::prefix(self.flags.prefix.as_bytes());

@@ -44,18 +44,16 @@ pub(crate) async fn check(
     let bar = progress::bar(DURATION.as_secs(), "{bar:40} {pos}/{len} s");
     let outcome = load.run(&check.client, |_| bar.set_position(bar.elapsed().as_secs())).await;
     bar.finish_and_clear();
-    match check.delete_keys().await {
-        Ok(revision) => check.compact(revision, printer).await?,
-        Err(Failure { text, .. }) => {
-            printer.line(&format!("FAIL: Cleanup failed during key deletion: ERROR({text})"))?;
-        }
-    }
-    check.defragment(printer).await?;
+    let cleanup = check.clean_up(printer).await;
     let (lines, passed) = verdict(&outcome?, rate);
     for line in lines {
         printer.line(&line)?;
     }
-    if passed { Ok(()) } else { Err(Failure::silent(Exit::Error)) }
+    match cleanup {
+        Ok(()) if !passed => Err(Failure::silent(Exit::Error)),
+        Err(failure) if !passed => Err(Failure { exit: Exit::Error, ..failure }),
+        cleanup => cleanup,
+    }
 }
 
 /// Returns the report lines, and whether the cluster passed.

@@ -120,7 +120,13 @@ pub(crate) async fn revert(
             "Preview: {restored} to restore, {deleted} to delete, {others}\n\
              Nothing was changed. To apply this, add: --through {through} --yes"
         )
-    })
+    })?;
+    if writes && skipped > 0 {
+        let text = "the revert is incomplete: each line that begins with `skip` names a key that \
+                    was not reverted, and the reason";
+        return Err(Failure::new(Exit::Partial, text));
+    }
+    Ok(())
 }
 
 /// The value and lease of a key, or `None` if it does not exist.
@@ -233,6 +239,7 @@ impl<W: Write> Revert<'_, W> {
         let written = self.counts.restored + self.counts.deleted;
         if self.writes && written > 0 {
             failure.text += &format!(". The revert is incomplete, after {written} keys");
+            failure.exit = Exit::Partial;
         }
         failure
     }
