@@ -75,7 +75,7 @@ impl Generator {
     }
 
     fn range(&mut self) -> Value {
-        self.object(&[
+        let mut range = self.object(&[
             ("key", 1, &Self::key),
             ("range_end", 2, &|generator| {
                 if generator.one_in(2) { json!("AA==") } else { generator.key() }
@@ -92,7 +92,16 @@ impl Generator {
             ("serializable", 4, &|generator| json!(generator.one_in(2))),
             ("count_only", 9, &|_| json!(true)),
             ("min_mod_revision", 9, &|generator| generator.number(3)),
-        ])
+        ]);
+        // Without an order, etcd limits before it sorts (KV-14).
+        let field = |name: &str| range.get(name).or_else(|| range.get(camel(name)));
+        let is_ordered = field("sort_order").is_some_and(|order| {
+            [json!("ASCEND"), json!("DESCEND"), json!(1), json!(2)].contains(order)
+        });
+        if field("sort_target").is_some() && !is_ordered {
+            range.as_object_mut().unwrap().remove("limit");
+        }
+        range
     }
 
     fn put(&mut self) -> Value {

@@ -34,7 +34,6 @@ use super::range_result::Found;
 use super::record::Record;
 use super::sorter::{Match, Order, Sorter};
 use super::{Hold, KeySpace, MAX_LOAD_COST, Pairs, Reference, Revision, Stored, Values, Window};
-use crate::api::etcdserverpb::range_request::SortOrder;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::{KeyRange, RequestError};
 use crate::request::{check_range, has_revision_filters};
@@ -92,8 +91,6 @@ struct Plan<'a> {
     sort: Option<Order>,
     /// Whether any revision filter is set.
     filters: bool,
-    /// Whether only the first matches in key order are needed.
-    takes_first: bool,
     request: &'a RangeRequest,
 }
 
@@ -168,7 +165,7 @@ impl KeySpace {
         let counted = at == self.head() && is_range;
         let now = if is_range { self.index.count(plan.keys) } else { 0 };
         let keys = if plan.request.count_only { 0 } else { now };
-        let sorts_all = plan.sort.is_some_and(Order::is_by_value) && !plan.takes_first;
+        let sorts_all = plan.sort.is_some_and(Order::is_by_value);
         let (returned, sorted) =
             (keys.min(plan.limit), if sorts_all { keys } else { keys.min(plan.limit) });
         let key_bytes = if plan.request.keys_only { KEY_ONLY_BYTES } else { 0 };
@@ -336,7 +333,7 @@ impl Cursor {
 
     /// Whether enough matches are collected. Setting `more` takes one match beyond the limit.
     fn has_enough(&self, plan: &Plan<'_>) -> bool {
-        plan.request.count_only || (plan.takes_first && self.matched > plan.limit)
+        plan.request.count_only || (plan.sort.is_none() && self.matched > plan.limit)
     }
 
     fn is_complete(&self, plan: &Plan<'_>) -> bool {
@@ -375,19 +372,12 @@ impl Cursor {
 impl<'a> Plan<'a> {
     /// `request` must already be validated.
     fn new(request: &'a RangeRequest) -> Self {
-        let order = request.sort_order();
-        let sort = Order::new(request.sort_target(), order);
-        let filters = has_revision_filters(request);
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
-        // As in etcd, a sort target without an order applies the limit first: only the first
-        // `limit + 1` keys are sorted.
-        let takes_first = sort.is_none() || (order == SortOrder::None && !filters);
         Self {
             keys: KeyRange::new(&request.key, &request.range_end),
             limit: limit.unwrap_or(usize::MAX),
-            sort,
-            filters,
-            takes_first,
+            sort: Order::new(request.sort_target(), request.sort_order()),
+            filters: has_revision_filters(request),
             request,
         }
     }

@@ -149,9 +149,6 @@ impl Model {
             request.min_create_revision,
             request.max_create_revision,
         ];
-        if request.sort_order() == SortOrder::None && filters == [0; 4] {
-            kvs.truncate(limit.saturating_add(1));
-        }
         kvs.retain(|kv| {
             (filters[0] == 0 || kv.mod_revision >= filters[0])
                 && (filters[1] == 0 || kv.mod_revision <= filters[1])

@@ -216,14 +216,15 @@ fn kv_14_unknown_sort_options_are_rejected() {
     }
 }
 
-/// etcd's `rangeLimit` checks only the sort order. Without an order, it reads the first `limit + 1`
-/// keys and sorts only those.
+/// Without an order, etcd sorts only the first `limit + 1` keys.
 #[test]
-fn kv_14_a_target_without_an_order_sorts_only_the_first_keys() {
-    let node = store_with(&[("d", ""), ("c", ""), ("b", ""), ("a", "")]);
+fn kv_14_a_target_without_an_order_sorts_before_the_limit() {
+    let node = store_with(&[("d", "1"), ("c", "2"), ("b", "3"), ("a", "4")]);
+    for target in [SortTarget::Create, SortTarget::Mod, SortTarget::Value] {
+        let response = node.range(&RangeRequest { limit: 2, ..sorted(target, SortOrder::None) });
+        assert_eq!((keys(&response).concat(), response.more), ("dc".into(), true), "{target:?}");
+    }
     let request = RangeRequest { limit: 2, ..sorted(SortTarget::Mod, SortOrder::None) };
-    let response = node.range(&request);
-    assert_eq!((keys(&response).concat(), response.more), ("cb".into(), true));
     let filtered = node.range(&RangeRequest { min_mod_revision: 1, ..request });
     assert_eq!((keys(&filtered).concat(), filtered.more), ("dc".into(), true));
 }

@@ -187,19 +187,6 @@ pub(crate) fn expected(request: &RangeRequest, all: RangeResponse) -> RangeRespo
             && within(kv.create_revision, request.min_create_revision, request.max_create_revision)
     });
     let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
-    let bounds = [
-        request.min_mod_revision,
-        request.max_mod_revision,
-        request.min_create_revision,
-        request.max_create_revision,
-    ];
-    // The exception of KV-14.
-    if request.sort_order() == SortOrder::None
-        && request.sort_target() != SortTarget::Key
-        && bounds == [0; 4]
-    {
-        kvs.truncate(limit.map_or(usize::MAX, |limit| limit + 1));
-    }
     kvs.sort_by(|one, other| {
         let order = compare(request.sort_target(), one, other);
         if request.sort_order() == SortOrder::Descend { order.reverse() } else { order }
