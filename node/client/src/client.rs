@@ -442,7 +442,17 @@ pub fn dial_target(
 ) -> Result<DialTarget, Failure> {
     let invalid = |reason: String| Failure::new(Exit::Arguments, reason);
     let url = Url::of_endpoint(text, settings.is_secure).map_err(invalid)?;
-    let tls = if url.is_secure() {
+    if let Some(flag) = settings.plaintext_needs
+        && !url.is_secure()
+        && !url.is_file()
+    {
+        let address = url.authority();
+        return Err(invalid(format!(
+            "http://{address} is a plaintext endpoint, but the flags ask for TLS; use an https:// \
+             endpoint, or allow plaintext with {flag}"
+        )));
+    }
+    let tls = if url.is_secure() || settings.plaintext_needs.is_some() {
         let tls = tls::client::Client::new(settings.tls.clone(), protocol);
         Some(Arc::new(tls.map_err(|reason| Failure::new(Exit::Error, reason))?))
     } else {

@@ -5,6 +5,7 @@
 //!   https://h:p   TLS                     --insecure-transport=false, it is TLS
 //!   unix://path   a socket          unixs://path   a socket with TLS
 //! ```
+//! With those flags, `ctl` also uses TLS for `unix://`, and rejects a discovered `http://` URL.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -41,7 +42,7 @@ pub struct Connector {
 pub struct DialTarget {
     /// The endpoint's URL.
     pub url: Url,
-    /// Set if the URL requires TLS.
+    /// Set if the connection uses TLS.
     pub tls: Option<SharedClient>,
 }
 

@@ -15,6 +15,9 @@ pub struct Settings {
     pub tls: Options,
     /// Whether endpoints without a scheme use TLS.
     pub is_secure: bool,
+    /// If set, a `unix://` endpoint uses TLS too, and an `http://` endpoint is rejected. The error
+    /// names this flag, which allows plaintext.
+    pub plaintext_needs: Option<&'static str>,
     /// The timeout of one connection attempt.
     pub dial_timeout: Duration,
     /// The timeout of a short command.

@@ -56,6 +56,7 @@ pub fn run(config: &ProxyConfig) -> Result<(), String> {
         dial_timeout: dial,
         command_timeout: dial,
         is_timeout_given: false,
+        plaintext_needs: None,
         keepalive_time: grpc::PING_INTERVAL,
         keepalive_timeout: grpc::PING_TIMEOUT,
         login: None,

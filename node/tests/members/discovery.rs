@@ -80,6 +80,11 @@ async fn members_and_clients_find_a_cluster_in_dns() {
     assert_eq!(run(&["get", "k"]), (Some(0), "k\nv\n".to_owned()));
     let (code, text) = run(&["--insecure-discovery=false", "get", "k"]);
     assert!(code == Some(1) && text.contains("no TLS endpoint"), "{text}");
+    let ca = TestCa::new("ca");
+    let trusted = format!("--cacert={}", ca.path("ca.crt"));
+    let (code, text) = run(&[&trusted, "get", "k"]);
+    assert!(code == Some(1) && text.contains("set --insecure-transport to accept"), "{text}");
+    assert_eq!(run(&[&trusted, "--insecure-transport", "get", "k"]).0, Some(0));
     let (code, text) = ctl(&["-d", "other.test", &dns_flag, "get", "k"]);
     assert_eq!(code, Some(1));
     assert!(text.contains("no SRV records _etcd-client-ssl._tcp.other.test"), "{text}");

@@ -76,6 +76,7 @@ mod ctl_revert;
 mod ctl_revert_archive;
 mod ctl_sessions;
 mod ctl_status;
+mod ctl_tls;
 mod ctl_usage;
 mod ctl_users;
 mod ctl_watch;

@@ -34,12 +34,16 @@ fn a_cluster_runs_on_unix_sockets_with_and_without_tls() {
         servers[2].run();
         let socket = ca.path("localhost:12");
         let ctl = |url: &str, line: &str| {
-            let (code, text) = ca.ctl(&QUORATE, url, Some("member"), line);
+            let line = format!("{line} --insecure-transport={}", scheme == "unix");
+            let (code, text) = ca.ctl(&QUORATE, url, Some("member"), &line);
             (code == Some(0)).then_some(text)
         };
         wait("a write", || ctl(&format!("{scheme}://{socket}"), "put k v"));
         let url = format!("{scheme}:{socket}");
         assert_eq!(wait("a read", || ctl(&url, "get k")), "k\nv\n");
+        // With a CA, `unix://` means TLS too.
+        let (code, text) = ca.ctl(&QUORATE, &format!("unix://{socket}"), Some("member"), "get k");
+        assert_eq!(code == Some(0), scheme == "unixs", "{text}");
         wait("all members", || ctl(&url, "endpoint health --cluster"));
         let add = format!("member add m3 --learner --peer-urls={scheme}://{socket}3");
         wait("an added member", || {

@@ -30,7 +30,7 @@ pub(crate) async fn cluster_health(
             continue;
         }
         let mut is_healthy = false;
-        for url in &member.client_ur_ls {
+        for url in endpoint::client_urls(member, settings) {
             match endpoint::health_of(url.clone(), settings).await.error {
                 None => {
                     printer

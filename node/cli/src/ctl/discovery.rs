@@ -1,7 +1,10 @@
 //! Discovers endpoints from DNS SRV records (`--discovery-srv`).
 //!
-//! Difference from etcd: if `--insecure-discovery=false` excludes all of them, etcdctl falls back
-//! to `--endpoints`, which defaults to localhost. Quorate fails.
+//! Anyone who can forge a DNS response can list a plaintext endpoint, so those are ignored if the
+//! flags ask for TLS.
+//!
+//! Differences from etcd: etcdctl ignores them only with `--insecure-discovery=false`. If none
+//! remain, it falls back to `--endpoints`, which defaults to localhost. Quorate fails.
 
 use quorate_client::dns::{Domain, Record, SrvService, server_of};
 use quorate_client::failure::{Exit, Failure};
@@ -29,19 +32,24 @@ pub(crate) async fn find_endpoints(settings: &mut Settings, flags: &Global) -> R
     let (plain, secure): (Vec<Record>, Vec<Record>) =
         records.into_iter().partition(|record| !record.is_secure);
     let mut endpoints: Vec<String> = secure.iter().map(Record::url).collect();
-    if flags.insecure_discovery {
+    let plaintext_needs = if flags.insecure_discovery {
+        settings.plaintext_needs
+    } else {
+        Some("--insecure-discovery")
+    };
+    if plaintext_needs.is_none() {
         endpoints.extend(plain.iter().map(Record::url));
     } else {
         for record in &plain {
             to_stderr!("ignoring discovered insecure endpoint \"{}\"", record.url());
         }
     }
-    if endpoints.is_empty() {
+    if let Some(flag) = plaintext_needs
+        && endpoints.is_empty()
+    {
         let services = domain.services(SrvService::Clients);
-        let reason = format!(
-            "{services} list no TLS endpoint; set --insecure-discovery to accept plaintext \
-             endpoints"
-        );
+        let reason =
+            format!("{services} list no TLS endpoint; set {flag} to accept plaintext endpoints");
         return Err(failed(reason));
     }
     settings.client.endpoints = endpoints;

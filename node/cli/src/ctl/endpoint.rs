@@ -9,9 +9,11 @@ use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_common::to_stderr;
+use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::{
-    AlarmRequest, HashKvRequest, HashKvResponse, RangeRequest, StatusRequest, StatusResponse,
+    AlarmRequest, HashKvRequest, HashKvResponse, Member, RangeRequest, StatusRequest,
+    StatusResponse,
 };
 use quorate_core::store::alarm_name;
 use tokio::task::JoinSet;
@@ -193,7 +195,18 @@ pub(crate) async fn endpoints(scope: &Scope, settings: &Settings) -> Result<Vec<
             format!("failed to fetch endpoints from etcd cluster member list: {reason}"),
         )
     })?;
-    Ok(members.into_iter().flat_map(|member| member.client_ur_ls).collect())
+    Ok(members.iter().flat_map(|member| client_urls(member, settings)).collect())
+}
+
+/// Returns a member's client URLs. If TLS is required and the member offers it, the others are
+/// omitted.
+pub(crate) fn client_urls(member: &Member, settings: &Settings) -> Vec<String> {
+    let is_secure = |text: &String| text.parse::<Url>().is_ok_and(|url| url.is_secure());
+    let mut urls = member.client_ur_ls.clone();
+    if settings.plaintext_needs.is_some() && urls.iter().any(is_secure) {
+        urls.retain(is_secure);
+    }
+    urls
 }
 
 async fn hash_of(

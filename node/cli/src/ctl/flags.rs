@@ -224,7 +224,8 @@ pub(crate) fn is_spelled(flag: &Arg, word: &OsStr) -> bool {
 
 /// Whether a flag takes the next argument as its value.
 pub(crate) fn takes_next(flag: &Arg) -> bool {
-    flag.get_action().takes_values() && !flag.is_require_equals_set()
+    let is_boolean = flag.get_value_parser().type_id() == TypeId::of::<bool>();
+    flag.get_action().takes_values() && !flag.is_require_equals_set() && !is_boolean
 }
 
 /// Whether `word` is a flag for a secret, even with the wrong dashes.
@@ -273,7 +274,9 @@ fn go_syntax(flag: Arg) -> Arg {
     let flag = flag.hide_default_value(has_no_default);
     let kind = flag.get_value_parser().type_id();
     if kind == TypeId::of::<bool>() {
-        let flag = if has_no_default { flag.default_value("false") } else { flag };
+        // An `Option<bool>` gets no default, so that it shows whether the flag was given.
+        let is_switch = has_no_default && !flag.get_action().takes_values();
+        let flag = if is_switch { flag.default_value("false") } else { flag };
         let flag = flag.action(ArgAction::Set).num_args(0..=1).require_equals(true);
         return flag.default_missing_value("true").value_name("BOOL").value_parser(go::parse_bool);
     }

@@ -56,9 +56,9 @@ pub(crate) struct Flags {
     /// TLS client certificate for the destination cluster
     #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
     dest_cert: String,
-    /// Connect to the destination without TLS
-    #[arg(long, default_value = "true")]
-    dest_insecure_transport: bool,
+    /// Like --insecure-transport, for the destination
+    #[arg(long)]
+    dest_insecure_transport: Option<bool>,
     /// Private key for --dest-cert
     #[arg(long, default_value_t, value_hint = ValueHint::FilePath)]
     dest_key: String,
@@ -174,10 +174,12 @@ fn destination_settings(
         is_insecure: flags.dest_insecure_transport,
     };
     let login = Login::new(&flags.dest_user, &flags.dest_password);
+    let endpoints = vec![endpoint];
     Ok(ClientSettings {
-        endpoints: vec![endpoint],
         tls: transport.tls()?,
         is_secure: transport.is_secure(),
+        plaintext_needs: transport.requires_tls(&endpoints).then_some("--dest-insecure-transport"),
+        endpoints,
         login: login.map(|login| login.with_prompt("Destination Password: ")),
         ..source.client.clone()
     })

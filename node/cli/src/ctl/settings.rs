@@ -57,15 +57,15 @@ pub(crate) struct Global {
     /// Print byte strings and IDs in hexadecimal
     #[arg(long)]
     hex: bool,
-    /// Accept non-TLS endpoints in SRV records
+    /// Accept non-TLS endpoints in SRV records, unless other flags ask for TLS
     #[arg(long, default_value = "true")]
     pub insecure_discovery: bool,
     /// Skip server certificate verification
     #[arg(long)]
     insecure_skip_tls_verify: bool,
-    /// Connect without TLS
-    #[arg(long, default_value = "true")]
-    insecure_transport: bool,
+    /// Allow plaintext endpoints despite --cacert or --cert; false requires TLS even without them
+    #[arg(long)]
+    insecure_transport: Option<bool>,
     /// Idle time before a keepalive ping
     #[arg(long, default_value = "2s", value_parser = parse_duration)]
     keepalive_time: Duration,
@@ -147,10 +147,12 @@ impl Settings {
         let Some(format) = Format::named(&flags.write_out) else {
             return Err(Failure::new(Exit::Feature, "unsupported output format"));
         };
+        let endpoints = flags::list(&flags.endpoints);
         let client = ClientSettings {
-            endpoints: flags::list(&flags.endpoints),
             tls: Options { accepts_any_server: flags.insecure_skip_tls_verify, ..tls },
             is_secure: transport.is_secure(),
+            plaintext_needs: transport.requires_tls(&endpoints).then_some("--insecure-transport"),
+            endpoints,
             dial_timeout: flags.dial_timeout,
             command_timeout: flags.command_timeout,
             is_timeout_given: is_given(matches, "command_timeout"),
@@ -194,7 +196,7 @@ pub(crate) struct Transport<'a> {
     pub cacert: &'a str,
     pub cert: &'a str,
     pub key: &'a str,
-    pub is_insecure: bool,
+    pub is_insecure: Option<bool>,
 }
 
 impl Transport<'_> {
@@ -215,7 +217,13 @@ impl Transport<'_> {
 
     /// Whether endpoints without a scheme use TLS.
     pub(crate) fn is_secure(&self) -> bool {
-        !self.is_insecure || !self.cert.is_empty() || !self.cacert.is_empty()
+        self.is_insecure == Some(false) || !self.cert.is_empty() || !self.cacert.is_empty()
+    }
+
+    /// Whether all endpoints must use TLS. A user who names an `http://` one has chosen plaintext.
+    pub(crate) fn requires_tls(&self, endpoints: &[String]) -> bool {
+        let has_plaintext = endpoints.iter().any(|endpoint| endpoint.starts_with("http://"));
+        self.is_secure() && self.is_insecure != Some(true) && !has_plaintext
     }
 }
 

@@ -356,6 +356,7 @@ impl GrpcProxyFlags {
             dial_timeout: DIAL_TIMEOUT,
             command_timeout: DIAL_TIMEOUT,
             is_timeout_given: false,
+            plaintext_needs: None,
             keepalive_time: ping.unwrap_or(PING_INTERVAL),
             keepalive_timeout: self.dial_keepalive_timeout,
             login: None,

@@ -196,6 +196,7 @@ impl DiscoveryFlags {
             dial_timeout: self.discovery_dial_timeout,
             command_timeout: self.discovery_request_timeout,
             is_timeout_given: false,
+            plaintext_needs: None,
             keepalive_time: self.discovery_keepalive_time,
             keepalive_timeout: self.discovery_keepalive_timeout,
             login: Login::new(&user, &password),
