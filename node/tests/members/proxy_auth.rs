@@ -1,13 +1,16 @@
 //! A proxy gives its clients no permissions that they would not have at a member.
 
-use quorate_core::api::etcdserverpb::RangeRequest;
+use std::time::Duration;
+
+use quorate_core::api::etcdserverpb::{LeaseKeepAliveRequest, PutRequest, RangeRequest};
 use rcgen::{DnType, DnValue};
 use tonic::Code;
 
 use crate::common::etcd::free_address;
 use crate::common::front::ProxyProcess;
 use crate::common::tls::{LOCAL, QUORATE, TestCa, members, params, secure};
-use crate::common::{Client, Server, http_get, http_post, quorate, run_to_exit, wait};
+use crate::common::{Client, SOON, Server, http_get, http_post, quorate, run_to_exit, wait};
+use crate::users::{Caller, set_up};
 
 const ADD_ROOT: [&str; 2] = ["user add root:pw", "user grant-role root root"];
 
@@ -127,5 +130,47 @@ async fn enabling_auth_invalidates_the_cache() {
         let error = client.range(get.clone()).await.unwrap_err();
         assert_eq!(error.message(), "etcdserver: user name is empty");
         ctl(&server.client_url, "auth disable --user root:pw");
+    }
+}
+
+/// The token is a JWT, because waiting for the expiry of a simple token would extend it.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_stream_does_not_admit_new_clients_with_its_expired_token() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, "a key for this test only").unwrap();
+    let jwt =
+        format!("--auth-token=jwt,sign-method=HS256,ttl=8s,priv-key={}", key.path().display());
+    let mut server = Server::single().with("--bcrypt-cost=4").with(&jwt);
+    server.run();
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &[]);
+    let anonymous = Caller::connect(&proxy.url());
+    set_up(&anonymous).await;
+    let ann = anonymous.authenticate("ann", "ann's").await.unwrap();
+    let renew = async || {
+        let request = LeaseKeepAliveRequest { id: 1 };
+        ann.first_response::<_, ()>("Lease/LeaseKeepAlive", request).await
+    };
+    let watches = [ann.open_watch("a").await, ann.open_watch("a").await];
+    renew().await.unwrap();
+    let coalesced = "etcd_grpc_proxy_watchers_coalescing_total 1\n";
+    wait(coalesced, || {
+        http_get(&proxy.url(), "/proxy/metrics").1.contains(coalesced).then_some(())
+    });
+
+    let get = RangeRequest { key: "a".into(), ..RangeRequest::default() };
+    let expiry = async {
+        while ann.unary::<_, ()>("KV/Range", get.clone()).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(SOON, expiry).await.unwrap();
+    assert_eq!(ann.watch("a", "").await.unwrap_err().code(), Code::Unauthenticated);
+    assert_eq!(renew().await.unwrap_err().code(), Code::Unauthenticated);
+
+    let root = anonymous.authenticate("root", "root's").await.unwrap();
+    let put = PutRequest { key: "a".into(), ..PutRequest::default() };
+    root.unary::<_, ()>("KV/Put", put).await.unwrap();
+    for mut watch in watches {
+        assert_eq!(watch.message().await.unwrap().unwrap().events.len(), 1);
     }
 }

@@ -14,7 +14,7 @@ use quorate_core::api::etcdserverpb::*;
 use quorate_core::api::{METHODS, Method, Right};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::common::cluster::{leader, started};
@@ -80,7 +80,7 @@ impl Caller {
     }
 
     /// Opens a stream and returns its first response.
-    async fn first_response<A, B>(&self, call: &str, message: A) -> Result<B, Status>
+    pub(crate) async fn first_response<A, B>(&self, call: &str, message: A) -> Result<B, Status>
     where
         A: Message + Default + 'static,
         B: Message + Default + 'static,
@@ -94,7 +94,25 @@ impl Caller {
         responses.message().await?.ok_or_else(|| Status::internal("no answer"))
     }
 
-    async fn watch(&self, key: &str, end: &str) -> Result<(), Status> {
+    /// Watches `key` on a stream that stays open.
+    pub(crate) async fn open_watch(&self, key: &'static str) -> Streaming<WatchResponse> {
+        let mut client = tonic::client::Grpc::new(self.channel.clone());
+        client.ready().await.unwrap();
+        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let open =
+            tokio_stream::StreamExt::chain(tokio_stream::iter([create]), tokio_stream::pending());
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
+        let mut request = Request::new(open);
+        request.metadata_mut().insert("token", self.token.as_deref().unwrap().parse().unwrap());
+        let mut responses = client.streaming(request, path, codec).await.unwrap().into_inner();
+        let first = responses.message().await.unwrap().unwrap();
+        assert!(first.created && !first.canceled, "{first:?}");
+        responses
+    }
+
+    pub(crate) async fn watch(&self, key: &str, end: &str) -> Result<(), Status> {
         let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
         let create = WatchCreateRequest { key, range_end, ..Default::default() };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -420,18 +438,7 @@ async fn a_watch_is_canceled_when_its_permission_is_revoked() {
     assert_eq!(ann.watch("a", "c").await.unwrap_err().code(), Code::PermissionDenied);
     assert!(ann.watch("a", "b").await.is_ok());
 
-    let mut client = tonic::client::Grpc::new(ann.channel.clone());
-    client.ready().await.unwrap();
-    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
-    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let open =
-        tokio_stream::StreamExt::chain(tokio_stream::iter([create]), tokio_stream::pending());
-    let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-    let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
-    let mut request = Request::new(open);
-    request.metadata_mut().insert("token", ann.token.as_deref().unwrap().parse().unwrap());
-    let mut response = client.streaming(request, path, codec).await.unwrap().into_inner();
-    assert!(response.message().await.unwrap().unwrap().created);
+    let mut response = ann.open_watch("a").await;
     let put = PutRequest { key: "a".into(), ..Default::default() };
     ann.call("KV/Put", put.clone()).await.unwrap();
     assert_eq!(response.message().await.unwrap().unwrap().events.len(), 1);

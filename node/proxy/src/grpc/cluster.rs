@@ -27,6 +27,7 @@ use tonic::{Response, Status};
 use super::Proxy;
 use super::kv::{Call, decoded};
 use super::lease::renew;
+use super::shared_streams::GroupKey;
 use crate::clock::ticks;
 
 static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
@@ -219,7 +220,7 @@ async fn execute(proxy: &Arc<Proxy>, step: Step) -> Result<StepOutcome, Status> 
             Ok(StepOutcome::Succeeded)
         }
         Step::Renew(lease) => {
-            let response = timeout(CALL_TIMEOUT, renew(proxy, &MetadataMap::new(), lease)).await;
+            let response = timeout(CALL_TIMEOUT, renew(proxy, &GroupKey::default(), lease)).await;
             let response = response.map_err(|_| Status::deadline_exceeded("request timed out"))?;
             let response =
                 response.map_err(|_| Status::unavailable("the proxy is shutting down"))??;

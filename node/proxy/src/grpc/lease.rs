@@ -73,9 +73,9 @@ impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
 }
 
 /// Renews a lease, coalescing concurrent requests. The response may report that it has expired.
-pub(crate) fn renew(proxy: &Arc<Proxy>, metadata: &MetadataMap, lease: LeaseId) -> ReplyReceiver {
+pub(crate) fn renew(proxy: &Arc<Proxy>, group: &GroupKey, lease: LeaseId) -> ReplyReceiver {
     let (reply, response) = oneshot::channel();
-    proxy.keep_alives.join(metadata, RenewRequest(lease, reply), |group, inbox| {
+    proxy.keep_alives.join(group, RenewRequest(lease, reply), |group, inbox| {
         tokio::spawn(serve_group(Arc::clone(proxy), group, inbox));
     });
     response
@@ -88,13 +88,14 @@ async fn serve_client(
     mut requests: Streaming<LeaseKeepAliveRequest>,
     responses: &Responses,
 ) -> Result<(), Status> {
+    let group = GroupKey::admit(proxy, metadata).await;
     let mut stream = KeepAlives::new(KeepAliveLimits::DEFAULT);
     let mut pending: VecDeque<(LeaseId, ReplyReceiver)> = VecDeque::new();
     let mut headers: BTreeMap<LeaseId, Option<ResponseHeader>> = BTreeMap::new();
     let mut open = true;
     while open || !stream.is_idle() {
         while let Some(lease) = stream.next_renewal(|| 0, || usize::MAX) {
-            pending.push_back((lease, renew(proxy, metadata, lease)));
+            pending.push_back((lease, renew(proxy, &group, lease)));
         }
         tokio::select! {
             request = requests.message(), if open && stream.has_capacity() => match request? {

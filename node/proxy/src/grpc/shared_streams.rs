@@ -6,9 +6,13 @@
 //!   no token         one group for all such clients
 //!   require-leader   a separate group, whose streams fail when there is no leader
 //! ```
+//! A member checks a token's expiry only when a stream opens. So a new client stream joins its
+//! token's group only if a member has just accepted the token. Otherwise it gets a group of its
+//! own, and the member responds as it would without a proxy.
 
 use std::collections::HashMap;
 use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,22 +26,32 @@ use quorate_core::proxy::{Reopening, StreamEnd};
 use quorate_core::types::Ticks;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::AbortHandle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::Proxy;
-use super::kv::decoded;
+use super::kv::{decoded, has_token};
 
 /// The headers that decide how a member treats a stream.
 const HEADERS: [&str; 3] = ["token", "authorization", "hasleader"];
 /// The responses from a member that are buffered for the group's task.
 const RESPONSE_BUFFER: usize = 64;
 
-/// The values of `HEADERS`, which identify a group.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct GroupKey([Option<HeaderValue>; 3]);
+/// An empty transaction checks a token, but needs no permission.
+static TXN: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Txn");
+/// How long a new client stream waits for the check of its token.
+const TOKEN_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Identifies a group. The default is that of clients without a token.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct GroupKey {
+    /// The values of `HEADERS`.
+    headers: [Option<HeaderValue>; 3],
+    /// A unique number, if no other client stream may join.
+    private: Option<u64>,
+}
 
 /// The inbox of each group's task.
 pub(crate) struct Groups<Event>(Mutex<HashMap<GroupKey, UnboundedSender<Event>>>);
@@ -57,14 +71,25 @@ pub(crate) enum StreamEvent<M> {
 }
 
 impl GroupKey {
-    fn of(metadata: &MetadataMap) -> Self {
-        Self(HEADERS.map(|name| metadata.as_ref().get(name).cloned()))
+    /// Returns the group for a new client stream.
+    pub(crate) async fn admit(proxy: &Proxy, metadata: &MetadataMap) -> Self {
+        static LAST: AtomicU64 = AtomicU64::new(0);
+        let headers = HEADERS.map(|name| metadata.as_ref().get(name).cloned());
+        let mut group = Self { headers, private: None };
+        if has_token(metadata) {
+            let metadata = group.metadata();
+            let check = proxy.upstream.unary(&TXN, &metadata, Bytes::new(), true);
+            if !matches!(timeout(TOKEN_CHECK_TIMEOUT, check).await, Ok(Ok(_))) {
+                group.private = Some(LAST.fetch_add(1, Ordering::Relaxed));
+            }
+        }
+        group
     }
 
     /// Returns the metadata to send to the member.
     pub(crate) fn metadata(&self) -> MetadataMap {
         let mut headers = HeaderMap::new();
-        for (name, value) in HEADERS.into_iter().zip(&self.0) {
+        for (name, value) in HEADERS.into_iter().zip(&self.headers) {
             if let Some(value) = value {
                 headers.insert(name, value.clone());
             }
@@ -89,15 +114,14 @@ impl<Event> Groups<Event> {
     /// the callback spawns its task.
     pub(crate) fn join(
         &self,
-        metadata: &MetadataMap,
+        group: &GroupKey,
         first: Event,
         spawn: impl FnOnce(GroupKey, UnboundedReceiver<Event>),
     ) -> UnboundedSender<Event> {
-        let group = GroupKey::of(metadata);
         let mut groups = self.lock();
         let inbox = groups.entry(group.clone()).or_insert_with(|| {
             let (inbox, events) = mpsc::unbounded_channel();
-            spawn(group, events);
+            spawn(group.clone(), events);
             inbox
         });
         // This cannot fail, because a task removes its entry before it exits.

@@ -76,19 +76,22 @@ impl StreamingService<WatchRequest> for Watch {
 
     fn call(&mut self, request: Request<Streaming<WatchRequest>>) -> Self::Future {
         let (metadata, _, requests) = request.into_parts();
-        let mut messages = open(&self.0, &metadata);
-        let listening = listen(messages.stream, requests, messages.group.clone());
-        messages.listener = Some(tokio::spawn(listening).abort_handle());
-        Box::pin(async move { Ok(Response::new(messages)) })
+        let proxy = Arc::clone(&self.0);
+        Box::pin(async move {
+            let mut messages = open(&proxy, &GroupKey::admit(&proxy, &metadata).await);
+            let listening = listen(messages.stream, requests, messages.group.clone());
+            messages.listener = Some(tokio::spawn(listening).abort_handle());
+            Ok(Response::new(messages))
+        })
     }
 }
 
-/// Opens a stream for a client with this metadata.
-fn open(proxy: &Arc<Proxy>, metadata: &MetadataMap) -> Messages {
+/// Opens a stream for a client of this group.
+fn open(proxy: &Arc<Proxy>, group: &GroupKey) -> Messages {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let stream = StreamId(LAST.fetch_add(1, Ordering::Relaxed));
     let (sender, queue) = mpsc::unbounded_channel();
-    let group = proxy.watches.join(metadata, FromClient::Open(stream, sender), |key, inbox| {
+    let group = proxy.watches.join(group, FromClient::Open(stream, sender), |key, inbox| {
         tokio::spawn(serve(Arc::clone(proxy), key, inbox));
     });
     Messages { stream, queue, group, listener: None }
@@ -96,7 +99,7 @@ fn open(proxy: &Arc<Proxy>, metadata: &MetadataMap) -> Messages {
 
 /// Returns whether a request to watch `key` gets a response.
 pub(crate) async fn can_watch(proxy: &Arc<Proxy>, key: &'static str) -> bool {
-    let mut messages = open(proxy, &MetadataMap::new());
+    let mut messages = open(proxy, &GroupKey::default());
     let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
     let request = RequestUnion::CreateRequest(create);
     let sent = messages.group.send(FromClient::Request(messages.stream, request));
