@@ -1,6 +1,7 @@
-//! Cancels watchers whose clients have lost permission to read their keys.
+//! Cancels watchers whose clients have lost permission to read their keys, or whose tokens a
+//! password change has invalidated.
 //!
-//! Only users whose permissions changed are rechecked. New watchers are checked in `mod.rs`.
+//! Only the streams that a change affects are rechecked. New watchers are checked in `mod.rs`.
 //!
 //! **Difference from etcd**: etcd checks permissions only when a watcher is created.
 

@@ -15,8 +15,9 @@
 //!   WA-24).
 //! - A cancellation is a watcher's last message.
 //!
-//! The server checks the token for each new watcher, and it may have expired by then. So after the
-//! first rejection, the client authenticates again and opens a new stream.
+//! The server checks the token for each new watcher, and it may have expired by then. It also
+//! cancels the watchers of a token that becomes invalid. So after the first rejection, the client
+//! authenticates again and opens a new stream.
 //!
 //! Difference from etcd: etcdctl gives up if the member that it reconnects to has no leader yet.
 
@@ -212,6 +213,10 @@ impl Watchers {
         if response.created {
             self.on_created(response);
             self.send_queued();
+            return;
+        }
+        if response.canceled && self.retry_with_new_token(&response.cancel_reason) {
+            self.stream = None;
             return;
         }
         for (number, watcher) in self.watchers.iter_mut().enumerate() {

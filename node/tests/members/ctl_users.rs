@@ -4,11 +4,12 @@
 //! The installed etcdctl is 3.4. The last sessions check the differences of 3.6 against its
 //! documented behavior.
 
+use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::common::etcd::Etcd;
-use crate::common::session::{Session, compare};
+use crate::common::session::{Session, Stream, compare};
 use crate::common::terminal::Terminal;
 use crate::common::{Server, quorate};
 
@@ -267,6 +268,31 @@ fn a_watch_reauthenticates() {
     run.ctl("--user root:r put b 2");
     run.ctl("--user root:r put a 2");
     stream.wait_lines(15);
+}
+
+#[test]
+fn a_watch_resumes_after_a_password_change_only_if_its_password_is_still_valid() {
+    use crate::ctl_revert::{command, ctl};
+
+    let mut server = Server::single().with("--bcrypt-cost=4");
+    server.run();
+    ctl(&server, "put a 1; user add root:r; user grant-role root root; auth enable");
+    let set_password = |password: &str| {
+        let mut passwd = command(&server, "user passwd root --interactive=false --user root:r");
+        let mut child = passwd.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+        writeln!(child.stdin.take().unwrap(), "{password}").unwrap();
+        assert!(child.wait().unwrap().success());
+    };
+    let mut watch = command(&server, "watch a --rev 2 --user root:r");
+    watch.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut watch = Stream::new(watch.spawn().unwrap(), "watch");
+    assert_eq!(watch.next_lines(3).concat(), "PUT\na\n1\n");
+    set_password("r");
+    ctl(&server, "put a 2 --user root:r");
+    assert_eq!(watch.next_lines(3).concat(), "PUT\na\n2\n");
+    set_password("new");
+    let (code, errors) = watch.wait_for_exit();
+    assert!(code == Some(5) && errors.contains("authentication failed"), "{code:?}: {errors}");
 }
 
 fn ctl(endpoint: &str, line: &str) -> Command {

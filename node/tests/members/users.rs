@@ -18,6 +18,7 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::common::cluster::{leader, started};
+use crate::common::front::ProxyProcess;
 use crate::common::{SOON, Server, wait};
 
 /// The lease attached to `x`, a key that ann may not access.
@@ -448,6 +449,30 @@ async fn a_watch_is_canceled_when_its_permission_is_revoked() {
     let last = response.message().await.unwrap().unwrap();
     assert!(last.canceled && last.events.is_empty(), "{last:?}");
     assert!(last.cancel_reason.ends_with("etcdserver: permission denied"), "{last:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_change_cancels_the_watches_of_that_user_only() {
+    let mut server = Server::single().with("--bcrypt-cost=4");
+    server.run();
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &[]);
+    let anonymous = Caller::connect(&server.client_url);
+    set_up(&anonymous).await;
+    let ann = anonymous.authenticate("ann", "ann's").await.unwrap();
+    let proxied = Caller::connect(&proxy.url()).with_token(ann.token.as_deref().unwrap());
+    let root = anonymous.authenticate("root", "root's").await.unwrap();
+    let watches = [ann.open_watch("a").await, proxied.open_watch("a").await];
+    let mut of_root = root.open_watch("a").await;
+    let (name, password) = ("ann".to_owned(), "new".to_owned());
+    let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
+    root.call("Auth/UserChangePassword", change).await.unwrap();
+    root.call("KV/Put", PutRequest { key: "a".into(), ..Default::default() }).await.unwrap();
+    for mut watch in watches {
+        let last = watch.message().await.unwrap().unwrap();
+        assert!(last.canceled && last.events.is_empty(), "{last:?}");
+        assert!(last.cancel_reason.ends_with("etcdserver: invalid auth token"), "{last:?}");
+    }
+    assert_eq!(of_root.message().await.unwrap().unwrap().events.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -225,8 +225,13 @@ observations! {
     fn on_client_reply(member: usize, call: ClientCall, reply: &Reply);
     /// A member rejects a token that it knows.
     fn on_token_rejected(member: usize, number: u32, login: &Login);
-    /// A watch response leaves for a client.
-    fn on_watch_response(member: usize, client: usize, response: &WatchResponse);
+    /// A watch response leaves for a client, whose stream was opened with `login`.
+    fn on_watch_response(
+        member: usize,
+        client: usize,
+        login: Option<&Login>,
+        response: &WatchResponse
+    );
     /// The calls in progress at a member may fail, because of a snapshot or a disturbance.
     fn on_calls_excused(member: usize);
     /// The cluster has recovered from all faults and is idle.

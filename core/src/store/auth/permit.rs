@@ -246,11 +246,12 @@ impl Auth {
             let user = auth.users.get(&subject.login()?.user)?;
             auth.enabled.then_some(Arc::as_ptr(&user.permissions))
         };
-        !self.enabled || permissions(self).is_some_and(|now| permissions(earlier) == Some(now))
+        let is_same = permissions(self).is_some_and(|now| permissions(earlier) == Some(now));
+        !self.enabled || (is_same && self.resolve_user(subject).is_ok())
     }
 
-    /// Checks whether an existing watcher may continue. It survives token expiry and password
-    /// changes, but not the loss of its permission.
+    /// Checks whether an existing watcher may continue. It survives its token's expiry, but not
+    /// the loss of its permission, or a change that invalidates the token (AU-21).
     pub fn permit_watcher(
         &self,
         subject: &Subject,
@@ -262,11 +263,10 @@ impl Auth {
         let login = subject.login().ok_or(RequestError::UserEmpty)?;
         let user = self.users.get(&login.user);
         let can_read = |user: &User| user.permissions.is_root || user.permissions.read.covers(keys);
-        if user.is_some_and(|user| can_read(user)) {
-            Ok(())
-        } else {
-            Err(RequestError::PermissionDenied)
+        if !user.is_some_and(|user| can_read(user)) {
+            return Err(RequestError::PermissionDenied);
         }
+        self.resolve_user(subject).map(drop)
     }
 }
 

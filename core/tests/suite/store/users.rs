@@ -209,6 +209,28 @@ fn permissions_are_kept_until_one_of_the_users_roles_changes() {
     assert_eq!([disable(), enable(), delete_user("ann")].map(keeps), [true, false, false]);
 }
 
+#[test]
+fn au_21_a_password_change_ends_the_watchers_of_older_tokens_only() {
+    let mut node = with_auth_enabled();
+    as_root(&mut node, grant_permission("dev", 0, "a", "")).unwrap();
+    let earlier = node.store.auth().clone();
+    let login = |revision| Login { user: "ann".into(), revision };
+    let old = login(Some(earlier.revision()));
+    as_root(&mut node, password("root")).unwrap();
+    assert!(node.store.auth().keeps_rights(&earlier, &Subject::Signed(old.clone())));
+    as_root(&mut node, password("ann")).unwrap();
+    let auth = node.store.auth();
+    for (subject, expected) in [
+        (Subject::User(old.clone()), Err(RequestError::InvalidToken)),
+        (Subject::Signed(old), Err(RequestError::InvalidToken)),
+        (Subject::User(login(Some(auth.revision()))), Ok(())),
+        (Subject::User(login(None)), Ok(())),
+    ] {
+        assert_eq!(auth.keeps_rights(&earlier, &subject), expected.is_ok(), "{subject:?}");
+        assert_eq!(auth.permit_watcher(&subject, KeyRange::One(b"a")), expected, "{subject:?}");
+    }
+}
+
 /// A leadership transfer has no log entry, so only the router can reject it.
 #[test]
 fn only_root_moves_leadership() {

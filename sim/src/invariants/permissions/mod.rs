@@ -58,11 +58,12 @@ impl Permissions {
         self.states.range(..=index).next_back().map(|(_, users)| users.clone()).unwrap_or_default()
     }
 
-    /// Whether a user was allowed to read a key at any time since a revision.
-    fn might_see(&self, name: &str, key: &[u8], since: i64) -> bool {
+    /// Whether a user was allowed to read a key at any time since a revision, with a valid login.
+    fn might_see(&self, name: &str, login: Option<&Login>, key: &[u8], since: i64) -> bool {
         let first = self.entries.get(&since).copied().unwrap_or(0);
         let allows = |users: &Users| {
-            !users.auth_enabled || users.may(name, Access::Read, KeyRange::One(key))
+            let is_valid = login.is_none_or(|login| users.is_valid(login));
+            !users.auth_enabled || (is_valid && users.may(name, Access::Read, KeyRange::One(key)))
         };
         allows(&self.at(first)) || self.states.range(first..).any(|(_, users)| allows(users))
     }
@@ -274,6 +275,7 @@ impl Checker for Permissions {
         cluster: &Cluster,
         member: usize,
         client: usize,
+        login: Option<&Login>,
         response: &WatchResponse,
     ) -> Check {
         if !cluster.plan.settings.auth {
@@ -281,11 +283,11 @@ impl Checker for Permissions {
         }
         let user = &crate::plan::Name::Number(client as u8).user();
         for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
-            if !self.might_see(user, &kv.key, kv.mod_revision) {
+            if !self.might_see(user, login, &kv.key, kv.mod_revision) {
                 let (key, at) = (kv.key.escape_ascii(), kv.mod_revision);
                 let what = format!(
                     "{} sends an event for {key} at revision {at} to user {user}, who may not \
-                     read that key",
+                     read that key, or whose token is no longer valid",
                     Name(member)
                 );
                 return Violation::of(Invariant::Permissions, what);

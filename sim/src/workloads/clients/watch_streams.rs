@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_checks::history;
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use quorate_core::api::{Failure, Unavailable};
+use quorate_core::api::{Failure, Login, Unavailable};
 use quorate_core::router::{Call, Caller, Request, Response};
 use quorate_core::watch::{StreamId, WatchId, WatchInput};
 
@@ -44,6 +44,8 @@ pub(crate) struct Streams {
 #[derive(Debug)]
 struct ClientStream {
     link: Option<Link>,
+    /// The identity with which the link was opened.
+    login: Option<Login>,
     /// Whether a request to open the stream is pending.
     opening: bool,
     /// How long the client takes to read a message.
@@ -127,6 +129,7 @@ impl Streams {
         let client_stream = self.streams.entry(key);
         let client_stream = client_stream.or_insert_with(|| ClientStream {
             link: None,
+            login: None,
             opening: false,
             read_delay,
             was_slow: false,
@@ -205,6 +208,7 @@ impl Streams {
         self.by_id.insert(id, key);
         if let Some(client_stream) = self.streams.get_mut(&key) {
             (client_stream.link, client_stream.opening) = (Some(Link { id, member, boot }), false);
+            client_stream.login = subject.login().cloned();
         }
         cluster.log(format_args!("c{client} opens {id} to n{}", member + 1));
         watch_hub::send(
@@ -301,7 +305,8 @@ impl Streams {
         (response, size): (WatchResponse, usize),
     ) {
         let Some((client, stream)) = self.by_id.get(&id).copied() else { return };
-        cluster.report(checker.on_watch_response(cluster, member, client, &response));
+        let login = self.streams.get(&(client, stream)).and_then(|it| it.login.as_ref());
+        cluster.report(checker.on_watch_response(cluster, member, client, login, &response));
         let Some(client_stream) = self.streams.get_mut(&(client, stream)) else {
             return;
         };
