@@ -86,6 +86,54 @@ fn backups_and_restores_report_io_errors() {
     assert_fails_cleanly(&format!("{save} --salvage"), "pread64", Some(&table_of(&member)));
 }
 
+/// Runs `quorate` with `line` in a new directory, and fails its fsync number `failing`. Returns the
+/// exit code, and the calls that create or sync a directory or file.
+fn trace_syncs(line: &str, failing: Option<usize>) -> (Option<i32>, Vec<String>) {
+    let directory = tempfile::tempdir().unwrap();
+    let (root, trace) = (directory.path().canonicalize().unwrap(), directory.path().join("trace"));
+    let mut strace = Command::new("strace");
+    strace.args(["-fqqy", "--seccomp-bpf", "-etrace=/^mkdir,fsync", "-o", path_str(&trace)]);
+    strace.args(failing.map(|number| format!("-einject=fsync:error=EIO:when={number}")));
+    strace.arg(quorate().get_program()).args(line.split(' ')).current_dir(&root);
+    let (code, output) = run_to_exit(strace);
+    assert!(code == Some(0) || !root.join("out").exists(), "{output}");
+    (code, fs::read_to_string(trace).unwrap().lines().map(str::to_owned).collect())
+}
+
+/// Asserts that `line` syncs the parent of each new directory, and notices each failed fsync.
+fn assert_is_durable(line: &str) {
+    let (code, calls) = trace_syncs(line, None);
+    assert_eq!(code, Some(0), "{line}");
+    for (position, call) in calls.iter().enumerate() {
+        if call.contains("mkdir") && call.ends_with("= 0") {
+            let parent = Path::new(call.split('"').nth(1).unwrap()).parent().unwrap();
+            let synced = format!("{}>)", parent.display());
+            assert!(calls[position..].iter().any(|it| it.contains(&synced)), "{call}: {calls:#?}");
+        }
+    }
+    let syncs = calls.iter().filter(|call| call.contains("fsync("));
+    for (position, call) in syncs.enumerate() {
+        // Our own code makes the other calls, except for a repeated one that closes the journal.
+        if call.contains("/store/keyspaces") {
+            assert_eq!(trace_syncs(line, Some(position + 1)).0, Some(1), "{call}");
+        }
+    }
+}
+
+#[test]
+fn a_restore_syncs_all_new_directories_and_fails_if_any_fsync_does() {
+    let test = "a_restore_syncs_all_new_directories_and_fails_if_any_fsync_does";
+    if !can_run(test, &[["strace", "-V"]]) {
+        return;
+    }
+    let mut source = Server::single();
+    source.run();
+    source.stop("TERM");
+    let file = backup_of(&source);
+    utl_ok(["snapshot", "save", "--data-dir", path_str(&source.data), path_str(&file)]);
+    assert_is_durable(&format!("utl snapshot restore {} --data-dir out", path_str(&file)));
+}
+
 #[test]
 fn a_migration_reports_io_errors() {
     let test = "a_migration_reports_io_errors";

@@ -113,7 +113,16 @@ impl Storage {
 
     fn open_with(builder: DatabaseBuilder<Database>, path: &Path) -> Result<Self, StorageError> {
         let database = builder.open()?;
+        let is_new = !database.keyspace_exists(KEYSPACE);
         let rows = database.keyspace(KEYSPACE, options)?;
+        // A new keyspace ends with a merge of fjall's catalog, whose error fjall discards. The merge
+        // takes a sequence number, and makes it visible only once its files are synced.
+        if is_new && database.visible_seqno() != database.seqno() {
+            let reason = "the storage engine could not write or sync its catalog; check the disk";
+            return Err(StorageError::Failed(reason.to_owned()));
+        }
+        // fjall does not sync the creation of its keyspaces' directories.
+        retry(|| sync_directory(&path.join(check::KEYSPACES)))?;
         Ok(Self {
             path: path.to_owned(),
             database,
