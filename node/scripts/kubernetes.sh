@@ -268,7 +268,7 @@ restore_cluster() {
   for member in 1 2 3; do
     "$QUORATE" utl snapshot restore "$1" --data-dir "$DIR/m$member" --name "m$member" \
       --initial-cluster "$(initial_cluster 3)" --initial-advertise-peer-urls "https://$(peer "$member")" \
-      --bump-revision 1000000000 --mark-compacted >>"$DIR/restore.log" 2>&1 || fail "cannot restore m$member"
+      >>"$DIR/restore.log" 2>&1 || fail "cannot restore m$member"
     start_member "$member"
   done
   for member in 1 2 3; do retry is_ready "$member"; done

@@ -79,13 +79,13 @@ impl Member {
         })
     }
 
-    /// Restores a backup as a single member, and runs it.
+    /// Restores an exact copy of a backup as a single member, and runs it.
     fn restored(backup: &Path) -> Self {
         let mut member = Self::single();
         let is_for_restore =
             |flag: &&String| !flag.contains("--listen") && !flag.contains("-client-urls");
         let mut restore = quorate();
-        restore.args(["utl", "snapshot", "restore"]).arg(backup);
+        restore.args(["utl", "snapshot", "restore", "--bump-revision=0"]).arg(backup);
         succeed(restore.args(member.flags.iter().filter(is_for_restore)));
         member.run();
         member

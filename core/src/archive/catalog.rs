@@ -2,7 +2,7 @@
 //!
 //! A generation can restore every state from its base up to its first missing segment.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use super::interface::Listed;
 use super::objects::ObjectId;
 use super::outcome::{Defect, Flaw};
 use super::report::Report;
-use crate::types::Index;
+use crate::types::{ClusterId, Index};
 use crate::wal::Identity;
 
 /// The generations at a destination.
@@ -277,7 +277,16 @@ impl Catalog {
     /// As [`Catalog::gaps`], but includes missing entries that leave every revision restorable.
     #[must_use]
     pub fn entry_gaps(&self) -> Vec<(Mark, Mark)> {
-        let mut ranges: Vec<_> = self.generations.iter().filter_map(Generation::range).collect();
+        // A restored cluster has another ID. The revisions that its bump skipped never existed.
+        let identities = self.generations.iter().filter_map(Generation::identity);
+        let clusters = BTreeSet::from_iter(identities.map(|identity| identity.cluster));
+        clusters.into_iter().flat_map(|cluster| self.entry_gaps_of(cluster)).collect()
+    }
+
+    fn entry_gaps_of(&self, cluster: ClusterId) -> Vec<(Mark, Mark)> {
+        let is_own = |it: &&Generation| it.identity().is_some_and(|it| it.cluster == cluster);
+        let own = self.generations.iter().filter(is_own);
+        let mut ranges: Vec<_> = own.filter_map(Generation::range).collect();
         ranges.sort_by_key(|(base, _)| base.progress());
         let Some(&(mut reached, _)) = ranges.first() else { return Vec::new() };
         let mut gaps = Vec::new();

@@ -12,6 +12,7 @@ use crate::common::cluster::{put_with_retry, start_all};
 use crate::common::etcd::Release;
 use crate::common::{Server, files, metadata_tree, quorate, run_to_exit, wait};
 use crate::ctl_revert::{ctl, grant, revision};
+use crate::restore::{EXACT, restore};
 use crate::snapshot::compacted_index;
 
 /// A destination, and the environment that members and tools need for it.
@@ -60,16 +61,11 @@ impl Archive {
         list["generations"].as_array().unwrap().clone()
     }
 
-    /// Exports with these flags, and starts a member from the result.
+    /// Exports with these flags, and starts a member from an exact copy of the result.
     pub(crate) fn restore(&self, flags: &str) -> Server {
         self.utl(0, &format!("export out.db {flags}"));
-        self.restore_with(quorate().arg("utl"), Server::single())
-    }
-
-    fn restore_with(&self, tool: &mut Command, mut member: Server) -> Server {
-        tool.args(["snapshot", "restore", "out.db"]).args(member.bootstrap_flags());
-        let output = tool.current_dir(&self.scratch).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        let mut member = Server::single();
+        restore(&member, &self.scratch.path().join("out.db"), &[EXACT]);
         member.run();
         member
     }
@@ -123,8 +119,7 @@ fn quorate_and_etcd_restore_the_keys_history_leases_and_users_of_a_moment() {
     }
     let test = "quorate_and_etcd_restore_the_keys_history_leases_and_users_of_a_moment";
     for etcd in [Release::installed(test), Release::three_five(test)].into_iter().flatten() {
-        let member = Server::single().into_program(&etcd.server);
-        let restored = archive.restore_with(&mut Command::new(etcd.tool), member);
+        let restored = crate::backup::restored(&etcd, &archive.scratch.path().join("out.db"));
         assert_eq!(ctl(&restored, state), expected);
     }
     assert_contains(&archive.utl(1, "export new"), "not a regular file");

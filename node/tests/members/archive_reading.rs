@@ -12,8 +12,9 @@ use quorate_core::types::{ClusterId, Index, NodeId};
 use quorate_core::wal::Identity;
 
 use crate::archive::{Archive, assert_contains, wait_archived, wait_for_log};
-use crate::common::files;
+use crate::common::{Server, files};
 use crate::ctl_revert::ctl;
+use crate::restore::restore;
 
 /// Returns three consecutive generations, which end at revisions 3, 5 and 7, and their IDs.
 fn three_generations() -> (Archive, Vec<String>) {
@@ -85,14 +86,15 @@ fn what_prune_has_removed_is_no_loss() {
 #[test]
 fn a_fork_is_logged_and_not_called_intact() {
     let (archive, _) = three_generations();
-    let mut restored = archive.restore("--revision 4");
-    restored.kill();
-    let mut restored = archive.configure(restored);
+    archive.utl(0, "export out.db --revision 4");
+    let mut restored = archive.configure(Server::single());
+    restore(&restored, &archive.scratch.path().join("out.db"), &[]);
     restored.run();
     wait_for_log(&restored, "has another history");
     for command in ["verify", "verify --replay"] {
         let output = archive.utl(0, command);
         assert!(output.contains("has a fork") && !output.contains("intact"), "{output}");
+        assert!(!output.contains("Gap"), "the bump skips no revision that existed: {output}");
     }
 }
 

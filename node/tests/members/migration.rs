@@ -12,7 +12,7 @@ use crate::common::cluster::start_all;
 use crate::common::etcd::{Release, free_address};
 use crate::common::writers::Writers;
 use crate::common::{Server, run_to_exit, wait};
-use crate::restore::{path_str, restore, utl, utl_ok};
+use crate::restore::{EXACT, path_str, restore, utl, utl_ok};
 
 pub(crate) fn releases(test: &str) -> impl Iterator<Item = Release> {
     Release::installed(test).into_iter().chain(Release::three_five(test))
@@ -152,7 +152,7 @@ async fn moving_from_etcd_under_load_loses_no_write() {
         let mut members: Vec<_> = members.map(|it| it.into_program(&release.server)).collect();
         let (backup, acknowledged) = stop_and_save(&mut members).await;
         let mut member = Server::single();
-        restore(&member, &backup, &[]);
+        restore(&member, &backup, &[EXACT]);
         member.run();
         assert_has_keys(&member, &acknowledged).await;
     }

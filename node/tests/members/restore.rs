@@ -3,10 +3,15 @@
 use std::fs;
 use std::path::Path;
 
+use crate::archive::assert_contains;
 use crate::backup::{checked_output, content, fill};
 use crate::common::cluster::start_all;
 use crate::common::etcd::{Release, is_installed};
 use crate::common::{Server, http_post_with, quorate, run_to_exit};
+use crate::ctl_revert::{command, ctl, revision};
+
+/// Makes a restore keep the revisions and the history.
+pub(crate) const EXACT: &str = "--bump-revision=0";
 
 /// Runs `quorate utl` and returns its exit code and output.
 pub(crate) fn utl<'a>(line: impl IntoIterator<Item = &'a str>) -> (Option<i32>, String) {
@@ -80,7 +85,7 @@ fn check_restore_from_etcd_backup(release: &Release) {
     assert!(hash.contains(&format!("\"hash\":{}", same.split(',').next().unwrap())), "{same}");
     assert_rejects_invalid_backups(&file);
 
-    let mut members = restored(&file, &[]);
+    let mut members = restored(&file, &[EXACT]);
     for member in &members {
         assert_eq!(content(&member.client_url), content(&etcd.client_url));
     }
@@ -97,27 +102,36 @@ fn check_restore_from_etcd_backup(release: &Release) {
 }
 
 #[test]
-fn a_restore_with_a_bumped_revision_reports_old_revisions_as_compacted() {
-    let mut member = Server::single();
-    member.run();
-    let ctl = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
-    checked_output(&ctl, &member.client_url, "put k old");
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("backup");
-    checked_output(&ctl, &member.client_url, &format!("snapshot save {}", path_str(&file)));
-    let members = restored(&file, &["--bump-revision=1000", "--mark-compacted"]);
-    let endpoint = &members[1].client_url;
-    let response = checked_output(&ctl, endpoint, "get k -w json");
-    assert!(
-        response.contains("\"revision\":1002") && response.contains("\"mod_revision\":2"),
-        "{response}"
-    );
-    let mut watch = quorate();
-    watch.args(["ctl", "--endpoints", endpoint, "watch", "k", "--rev=3"]);
-    let (_, error) = run_to_exit(watch);
-    assert!(error.contains("compacted"), "{error}");
-    let (code, text) = utl(["snapshot", "restore", path_str(&file), "--bump-revision=5"]);
-    assert!(code == Some(128) && text.contains("--mark-compacted required"), "{text}");
+fn a_restore_reuses_no_revision_unless_it_is_an_exact_copy() {
+    let mut source = Server::single();
+    source.run();
+    let file = source.data.with_file_name("backup");
+    ctl(&source, &format!("put k old; put k saved; snapshot save {}", path_str(&file)));
+    for (flags, bump) in [
+        (&[][..], 1_000_000_000),
+        (&["--bump-revision=1000"], 1000),
+        (&["--bump-revision=1000", "--mark-compacted"], 1000),
+    ] {
+        let mut member = Server::single();
+        assert_contains(&restore(&member, &file, flags), &format!("the revision by {bump} "));
+        member.run();
+        assert_eq!(revision(&member), 3 + bump);
+        assert_contains(&ctl(&member, "get k -w json"), "\"mod_revision\":3,");
+        assert_contains(&run_to_exit(command(&member, "watch k --rev=5")).1, "compacted");
+    }
+
+    // `ctl` parses the same flags in its own way.
+    let mut exact = Server::single();
+    let flags = Vec::from_iter(exact.bootstrap_flags()).join(" ");
+    let output = ctl(&source, &format!("snapshot restore {} {EXACT} {flags}", path_str(&file)));
+    assert!(!output.contains("bumped"), "{output}");
+    exact.run();
+    assert_eq!((revision(&exact), ctl(&exact, "get k --rev=2").as_str()), (3, "k\nold\n"));
+
+    for flags in [&["--mark-compacted=false"][..], &[EXACT, "--mark-compacted"]] {
+        let (code, text) = utl([&["snapshot", "restore", path_str(&file)], flags].concat());
+        assert!(code == Some(128) && text.contains("omit --mark-compacted"), "{text}");
+    }
 }
 
 /// Members that were restored from different backups hold different data, though their flags agree.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::backup::restored;
 use crate::common::etcd::Release;
 use crate::common::{Server, metadata_tree, quorate, run_to_exit};
-use crate::restore::{path_str, restore, utl, utl_ok};
+use crate::restore::{EXACT, path_str, restore, utl, utl_ok};
 
 fn ctl(member: &Server, line: &str) -> String {
     crate::membership::ctl(std::slice::from_ref(member), line)
@@ -27,7 +27,7 @@ pub(crate) fn in_tables(mut source: Server) -> Server {
     source.stop("TERM");
     let (member, file) = (Server::single().with("--value-cache-bytes=0"), backup_of(&source));
     utl_ok(["snapshot", "save", "--data-dir", path_str(&source.data), path_str(&file)]);
-    restore(&member, &file, &[]);
+    restore(&member, &file, &[EXACT]);
     utl_ok(["defrag", "--data-dir", path_str(&member.data)]);
     fs::remove_file(member.data.join("member/store/0.jnl")).unwrap();
     member
@@ -58,7 +58,7 @@ fn save(member: &Server, flags: &[&str]) -> (Option<i32>, String) {
 
 fn started_from_backup(member: &Server) -> Server {
     let mut new = Server::single();
-    restore(&new, &backup_of(member), &[]);
+    restore(&new, &backup_of(member), &[EXACT]);
     new.run();
     new
 }

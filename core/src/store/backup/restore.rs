@@ -167,7 +167,8 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     let bumped = bump.map(|bump| revision.saturating_add(bump));
     let max = if bump.is_some() { MAX_BUMPED_REVISION } else { MAX_REVISION };
     if !(1..=max).contains(&bumped.unwrap_or(revision)) {
-        let what = format!("a revision above {max} is too high to allow further writes");
+        let remedy = if bump.is_some() { "; use a smaller --bump-revision" } else { "" };
+        let what = format!("a revision above {max} is too high to allow further writes{remedy}");
         return Err(corruption(what));
     }
     // Physical removal starts over, regardless of its progress in the source.

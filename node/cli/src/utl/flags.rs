@@ -10,6 +10,8 @@ use super::archive::Archive;
 
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub(crate) const DEFAULT_TOKEN: &str = "etcd-cluster";
+/// More revisions than a cluster is likely to write between a backup and its restore.
+pub(crate) const DEFAULT_BUMP: u64 = 1_000_000_000;
 
 /// Offline tools for backups and data directories, compatible with etcdutl
 #[derive(Parser, Debug)]
@@ -135,12 +137,14 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub skip_hash_check: bool,
-    /// Amount to add to the restored revision, so that clients never see it decrease
-    #[arg(long, value_name = "REVISIONS", default_value_t = 0)]
+    /// Amount to add to the restored revision, so that none is reused; 0 restores an exact copy
+    /// with its history
+    #[arg(long, value_name = "REVISIONS", default_value_t = DEFAULT_BUMP)]
     pub bump_revision: u64,
-    /// Mark all revisions of the backup as compacted; required with --bump-revision
+    /// Mark all revisions of the backup as compacted; false with --bump-revision 0
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
+        default_value = "true", default_value_if("bump_revision", "0", "false"),
+        default_missing_value = "true", value_parser = parse_bool)]
     pub mark_compacted: bool,
     /// Ignored; accepted for compatibility with etcd
     #[arg(long, value_name = "BYTES", hide = true)]

@@ -2,7 +2,8 @@
 //!
 //! Members that were stopped one after another hold different data, so all restore the same backup.
 //! A restore creates only voters, and each of them counts toward the quorum. Learners and members
-//! that never started are therefore added afterwards.
+//! that never started are therefore added afterwards. A final backup has every revision that a
+//! client has seen, so the restore keeps the history instead of bumping the revision.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -40,7 +41,7 @@ pub(crate) fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &
     ];
     lines.extend(restored.iter().map(|(name, member)| {
         format!(
-            "  quorate utl snapshot restore backup.db{}{cluster}{}{}{}",
+            "  quorate utl snapshot restore backup.db --bump-revision 0{}{cluster}{}{}{}",
             flag("name", name),
             flag("initial-advertise-peer-urls", member.peer_urls.join(",")),
             flag("data-dir", format!("{name}.quorate")),
@@ -97,6 +98,7 @@ mod tests {
         for expected in [
             "save --data-dir 'my data' --wal-dir w backup.db",
             "--name m-2 --initial-cluster 'm-1=u1,m-2=u2' --initial-advertise-peer-urls u2",
+            "restore backup.db --bump-revision 0 --name m-1",
             "--initial-cluster-token t",
         ] {
             assert!(text.contains(expected), "{text}");

@@ -20,6 +20,7 @@ use quorate_server::internal::{
 
 use super::backup::BackupFile;
 use super::failed;
+use super::flags::DEFAULT_BUMP;
 use super::migration_steps::steps;
 use super::ownership::write_as_owner_of;
 use crate::partial_file::PartialFile;
@@ -85,8 +86,8 @@ pub(crate) fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> 
 
 fn advise_bump(store: &Store) {
     to_stderr!(
-        "Warning: clients may have seen a revision above {}; restore with --mark-compacted and a \
-         --bump-revision that exceeds the difference, such as 1000000000 plus all earlier bumps",
+        "Warning: clients may have seen a revision above {}; restore with a --bump-revision that \
+         exceeds the difference, such as the default of {DEFAULT_BUMP} plus all earlier bumps",
         store.revision()
     );
 }

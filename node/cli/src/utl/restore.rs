@@ -1,6 +1,11 @@
 //! `snapshot restore`: creates one member's data directory for a new cluster, from a backup.
 //!
-//! Run it once per member, with the same file and `--initial-cluster`, and that member's name.
+//! Run it once per member, with the same file, `--initial-cluster` and `--bump-revision`, and that
+//! member's name.
+//!
+//! Difference from etcd: the revision is bumped by default. Clients may have seen revisions after
+//! the backup's. If those were reused, a resumed watch would miss writes, and an old
+//! compare-and-swap could succeed.
 
 use std::path::PathBuf;
 
@@ -21,7 +26,8 @@ pub(crate) fn restore(flags: Restore) -> Result<(), Failure> {
     if flags.mark_compacted != (flags.bump_revision > 0) {
         return Err(Failure::new(
             Exit::Arguments,
-            "--mark-compacted required if --bump-revision > 0, and has no effect without it",
+            "--mark-compacted required if --bump-revision > 0, and has no effect without it; omit \
+             --mark-compacted, and use --bump-revision 0 to keep the history",
         ));
     }
     let urls: Result<Vec<Url>, String> = flags
@@ -50,6 +56,13 @@ pub(crate) fn restore(flags: Restore) -> Result<(), Failure> {
     let store = Store::open_backup(database, restoration, abort).map_err(file_error)?;
     write_as_owner_of(&target.data);
     target.create(&initial_members, &store).map_err(failed)?;
+    if flags.bump_revision > 0 {
+        to_stderr!(
+            "bumped the revision by {} and marked the history as compacted, so that clients notice \
+             the restore; --bump-revision 0 restores an exact copy",
+            flags.bump_revision
+        );
+    }
     let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", shell::quote(wal)));
     to_stderr!(
         "restored {} keys at revision {} for member {name}: start it with --data-dir {}{}",
