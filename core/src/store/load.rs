@@ -17,8 +17,7 @@
 //! - The sums over all rows match the position row.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -137,6 +136,11 @@ impl Loader {
             }
         }
         Ok(())
+    }
+
+    /// Returns the leases to which the records so far attach a key.
+    pub(super) fn attached_leases(&self) -> BTreeSet<LeaseId> {
+        self.partial.iter().flat_map(|partial| partial.attached.values().copied()).collect()
     }
 
     /// Returns the store, if no row is missing. Without any row, it is empty.

@@ -134,6 +134,30 @@ fn a_restore_reuses_no_revision_unless_it_is_an_exact_copy() {
     }
 }
 
+#[test]
+fn a_key_whose_lease_is_gone_is_restored_and_does_not_expire() {
+    let mut source = Server::single();
+    source.run();
+    // As a varint, this ID is "aaaaaaaa" with the high bit set in all bytes but the last.
+    let id = (0..8).fold(0_i64, |id, _| id << 7 | i64::from(b'a'));
+    assert_eq!(source.post("/v3/lease/grant", &format!(r#"{{"ID":"{id}","TTL":600}}"#)).0, 200);
+    let file = source.data.with_file_name("backup");
+    ctl(&source, &format!("put k v --lease={id:x}; snapshot save {}", path_str(&file)));
+    assert!(!restore(&Server::single(), &file, &[]).contains("Warning"));
+
+    // The key's lease is its field 6.
+    let mut bytes = fs::read(&file).unwrap();
+    let at = bytes.windows(9).position(|it| it == b"\x30\xe1\xe1\xe1\xe1\xe1\xe1\xe1a").unwrap();
+    bytes[at + 1] += 1;
+    fs::write(&file, bytes).unwrap();
+    let (mut member, gone) = (Server::single(), format!("{:016x}", id + 1));
+    assert_contains(&restore(&member, &file, &["--skip-hash-check"]), &format!("lease {gone},"));
+    member.run();
+    assert_eq!(ctl(&member, "get k"), "k\nv\n");
+    assert_contains(&ctl(&member, &format!("lease timetolive {gone} --keys")), "TTL(9000000000s)");
+    assert_eq!(ctl(&member, &format!("lease revoke {gone}; get k")).lines().count(), 1);
+}
+
 /// Members that were restored from different backups hold different data, though their flags agree.
 #[test]
 fn members_from_different_backups_do_not_form_a_cluster() {

@@ -11,6 +11,7 @@
 //! Its applied index is that of a new cluster's bootstrap entry. The log begins after that entry,
 //! so a member without this store cannot try to rebuild it from the log.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -29,7 +30,7 @@ use crate::api::wire;
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::feature::FeatureLevel;
-use crate::request::{LARGEST_REQUEST_BYTES, bootstrap_command};
+use crate::request::{LARGEST_REQUEST_BYTES, MAX_TTL, bootstrap_command};
 use crate::store::alarms::Alarm;
 use crate::store::cluster::Cluster;
 use crate::store::rows::{Position, Row, RowKey};
@@ -49,6 +50,11 @@ pub(super) const RECENT: Recent = Recent { changes: 1000, bytes: 1 << 20 };
 
 /// The last applied entry of a restored store. Its log begins after this entry.
 pub const RESTORED: LogId = LogId { index: Index(1), term: Term(1) };
+
+/// Stands in for a lease that a key names but the backup lacks, which bugs in etcd have caused. etcd
+/// keeps such a key forever. Here every key's lease must exist, so it gets one that outlasts any
+/// cluster. No granted lease has this `since`.
+const STAND_IN_LEASE: Span = Span { since: Index(0), ttl: MAX_TTL, remaining: None };
 
 /// Options for restoring a backup.
 #[derive(Clone, Debug, Default)]
@@ -103,12 +109,17 @@ impl Store {
                 loader.row(&to_row_key(&pair.key), &pair.value)?;
             }
         }
-        for row in other_rows(database, restoration.members)? {
+        for row in other_rows(database, restoration.members, loader.attached_leases())? {
             loader.row(&row.key, &row.value.unwrap_or_default())?;
         }
         let mut store = loader.finish()?;
         store.state_hash = lineage(store.position());
         Ok(store)
+    }
+
+    /// Returns the leases that a restore has created, because the backup had only their keys.
+    pub fn stand_in_leases(&self) -> impl Iterator<Item = LeaseId> {
+        self.leases().filter(|(_, span)| *span == STAND_IN_LEASE).map(|(id, _)| id)
     }
 
     /// Makes a restored store the state of a cluster of `members` whose log begins after `base`.
@@ -197,11 +208,18 @@ pub(super) fn to_row_key(key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the rows that follow the records, in key order.
-fn other_rows<F: ReadAt>(database: &Database<F>, members: Vec<Member>) -> Result<Vec<Row>, Damage> {
+fn other_rows<F: ReadAt>(
+    database: &Database<F>,
+    members: Vec<Member>,
+    mut needed_leases: BTreeSet<LeaseId>,
+) -> Result<Vec<Row>, Damage> {
     let mut rows = Vec::new();
     for pair in read_bucket(database, "lease")? {
-        rows.push(lease(&decoded(&pair.value, "a lease")?));
+        let saved: Lease = decoded(&pair.value, "a lease")?;
+        needed_leases.remove(&LeaseId(saved.id));
+        rows.push(lease(&saved));
     }
+    rows.extend(needed_leases.into_iter().map(|id| STAND_IN_LEASE.row(id)));
     for pair in read_bucket(database, "alarm")? {
         let AlarmMember { member_id, alarm } = decoded(&pair.key, "an alarm")?;
         rows.push(Alarm { member: NodeId(member_id), kind: alarm }.row());

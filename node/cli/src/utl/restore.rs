@@ -56,6 +56,13 @@ pub(crate) fn restore(flags: Restore) -> Result<(), Failure> {
     let store = Store::open_backup(database, restoration, abort).map_err(file_error)?;
     write_as_owner_of(&target.data);
     target.create(&initial_members, &store).map_err(failed)?;
+    for lease in store.stand_in_leases() {
+        to_stderr!(
+            "Warning: the backup has keys of lease {lease}, but not that lease; they will not \
+             expire. `quorate ctl lease timetolive {lease} --keys` lists them, and `quorate ctl \
+             lease revoke {lease}` deletes them"
+        );
+    }
     if flags.bump_revision > 0 {
         to_stderr!(
             "bumped the revision by {} and marked the history as compacted, so that clients notice \

@@ -112,6 +112,14 @@ fn convert(
     let entries = log.after(backend.applied).map_err(in_wal)?;
     let store =
         Store::restore(&database, Restoration::default()).map_err(|reason| in_database(&reason))?;
+    // The WAL could grant or revoke that lease, with another result than in etcd.
+    if let Some(lease) = store.stand_in_leases().next() {
+        let key = store.keys_of(lease).next().unwrap_or_default().escape_ascii();
+        return Err(in_database(&format!(
+            "key \"{key}\" is attached to lease {lease}, which does not exist; put or delete that \
+             key in etcd, or restore a backup"
+        )));
+    }
     let min_ttl = Seconds((3 * election.0).div_ceil(Ticks::from_millis(2000).0).cast_signed());
     let replayed = Replay::new(store, &backend, &log, min_ttl).run(entries);
     Ok(replayed.map(|store| Etcd {
