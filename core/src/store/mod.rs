@@ -329,6 +329,12 @@ impl Store {
         self.version.current()
     }
 
+    /// Whether any v2 key or directory exists. A backup omits them.
+    #[must_use]
+    pub fn has_v2_keys(&self) -> bool {
+        !self.v2.is_empty()
+    }
+
     /// Returns the index of the last v2 change.
     #[must_use]
     pub fn v2_index(&self) -> u64 {

@@ -6,6 +6,8 @@ use std::process::Command;
 use crate::common::cluster::start_all;
 use crate::common::etcd::Release;
 use crate::common::{Server, quorate, run_to_exit};
+use crate::ctl_revert::ctl;
+use crate::restore::{path_str, utl_ok};
 
 /// Runs a command that must succeed, and returns its output.
 pub(crate) fn checked_output(program: &[&str], endpoint: &str, line: &str) -> String {
@@ -145,4 +147,23 @@ fn failed_save_leaves_no_partial_backup() {
         assert!(got == Some(code) && text.contains(words), "{file}: {got:?} {text}");
     }
     assert_eq!(directory.path().read_dir().unwrap().count(), 1, "half a backup is left");
+}
+
+#[test]
+fn a_backup_says_that_it_omits_existing_v2_keys() {
+    let mut member = Server::single().with("--enable-v2");
+    let file = member.data.with_file_name("backup");
+    for has_keys in [false, true] {
+        member.run();
+        if has_keys {
+            assert_eq!(member.post("/v2/keys/queue?value=1", "").0, 201);
+        }
+        let online = ctl(&member, &format!("snapshot save {}", path_str(&file)));
+        member.stop("TERM");
+        let offline =
+            utl_ok(["snapshot", "save", "--data-dir", path_str(&member.data), path_str(&file)]);
+        for output in [online, offline] {
+            assert_eq!(output.contains("omits the member's v2 keys"), has_keys, "{output}");
+        }
+    }
 }

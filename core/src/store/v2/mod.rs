@@ -68,6 +68,10 @@ impl V2Keys {
         self.history.index()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tree.is_empty("/")
+    }
+
     pub(crate) fn set_limits(&mut self, limits: V2Limits) {
         self.history.limits = limits;
     }

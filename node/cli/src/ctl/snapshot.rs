@@ -17,6 +17,7 @@ use quorate_client::client::{Client, UserChannel};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::log::log;
 use quorate_client::status::{error_text, refusal};
+use quorate_common::grpc::protocol::BACKUP_OMITS_V2;
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_common::runtime::wait_for_signal;
 use quorate_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
@@ -65,9 +66,12 @@ async fn receive(
     file: &mut PartialFile,
 ) -> Result<String, Failure> {
     let mut member = MaintenanceClient::new(connect(client, &settings.endpoints).await?);
-    let chunks = client.in_time(member.snapshot(SnapshotRequest {})).await?;
-    let mut chunks: Streaming<SnapshotResponse> =
-        chunks.map_err(|status| refusal(&status))?.into_inner();
+    let response = client.in_time(member.snapshot(SnapshotRequest {})).await?;
+    let response = response.map_err(|status| refusal(&status))?;
+    if response.metadata().contains_key(BACKUP_OMITS_V2) {
+        utl::warn_of_v2_keys();
+    }
+    let mut chunks: Streaming<SnapshotResponse> = response.into_inner();
     let progress = progress::bar(0, progress::BYTES);
     let (mut sum, mut version, mut last) = (Context::new(&SHA256), String::new(), Bytes::new());
     let interrupted = |status| Failure::new(Exit::Interrupted, error_text(&status));

@@ -35,6 +35,7 @@ use quorate_server::internal::{abort, run_tool};
 use self::backup::BackupFile;
 use self::flags::{Command, Line};
 pub(crate) use self::flags::{Restore, Snapshot};
+pub(crate) use self::offline::warn_of_v2_keys;
 use crate::invocation::{display_name, finish};
 use crate::output::Format;
 

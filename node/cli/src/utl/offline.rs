@@ -46,7 +46,11 @@ fn print_log_end(last: LogId) {
 
 fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
     if etcd::is_data_dir(data)? {
-        return etcd::read(data, wal).map(|etcd| (etcd.last, etcd.store));
+        let Etcd { last, store, has_v2_keys, .. } = etcd::read(data, wal)?;
+        if has_v2_keys {
+            warn_of_v2_keys();
+        }
+        return Ok((last, store));
     }
     let (store, promised) = read_stopped(&open(data, wal)?).map_err(|error| {
         format!("{error}; if only the WAL is unusable, use --without-log to save the backend alone")
@@ -112,9 +116,12 @@ pub(crate) fn salvage(
         )));
     }
     let data = open(data, wal).map_err(failed)?;
-    let Salvage { store, losses, is_corrupt, is_torn, is_revision_unknown, .. } =
+    let Salvage { store, losses, is_corrupt, is_torn, is_revision_unknown, lacks_v2_keys } =
         salvage_stopped(&data, without_auth).map_err(failed)?;
     save_store(&store, path)?;
+    if lacks_v2_keys && !store.has_v2_keys() {
+        warn_of_v2_keys();
+    }
     if is_torn {
         to_stderr!(
             "Warning: ignored an incomplete write at the end of the WAL; unless a crash \
@@ -155,9 +162,20 @@ pub(crate) fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
     let mut output = PartialFile::create(path)?;
     write(store, &mut output)?;
     output.finish()?;
+    if store.has_v2_keys() {
+        warn_of_v2_keys();
+    }
     // The backup is complete, even if stdout is closed or full.
     let _ = writeln!(io::stdout(), "Snapshot saved at {}", path.display());
     Ok(())
+}
+
+/// Says that a backup is not a complete copy of a member that has v2 keys.
+pub(crate) fn warn_of_v2_keys() {
+    to_stderr!(
+        "Warning: the backup omits the member's v2 keys; export them from a running member with \
+         GET /v2/keys?recursive=true"
+    );
 }
 
 /// `migrate`: converts the data directory of a single-member etcd cluster.

@@ -8,6 +8,9 @@ use tonic::{Code as GrpcCode, Status};
 /// The error message of a member that has no leader.
 pub const NO_LEADER: &str = "etcdserver: no leader";
 
+/// The response header of a backup that omits existing v2 keys.
+pub const BACKUP_OMITS_V2: &str = "quorate-backup-omits-v2";
+
 /// Converts a failure to a gRPC status.
 pub fn status(failure: impl Into<Failure>) -> Status {
     let (code, text) = failure.into().status();

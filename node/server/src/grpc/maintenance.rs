@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_common::grpc::protocol::status;
+use quorate_common::grpc::protocol::{BACKUP_OMITS_V2, status};
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_server;
 use quorate_common::net::remote::Remote;
 use quorate_common::version;
@@ -21,6 +21,7 @@ use quorate_core::router::{Request as RouterRequest, Response as RouterResponse}
 use quorate_core::types::NodeId;
 use tokio::task::spawn_blocking;
 use tonic::codegen::BoxStream;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::backup::{self, BackupStream};
@@ -139,6 +140,11 @@ impl maintenance_server::Maintenance for Maintenance {
         tracing::info!(from, "sending a backup to a client");
         let backup: BoxStream<_> = Box::pin(BackupStream::start(Arc::clone(&self.0)));
         let mut response = Response::new(backup);
+        // etcd's clients ignore these headers, so the member logs them too.
+        if self.0.store().has_v2_keys() {
+            tracing::warn!(from, "the backup omits the v2 keys");
+            response.metadata_mut().insert(BACKUP_OMITS_V2, MetadataValue::from_static("true"));
+        }
         if let Some(ticket) = ticket {
             response.extensions_mut().insert(Supervision { ticket, pins_history: true });
         }

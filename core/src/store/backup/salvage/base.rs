@@ -130,11 +130,11 @@ fn load_latest(
             // An alarm that was disarmed in a hole would reject the replayed writes.
             RowKey::Alarm(_) => !selection.holes.iter().any(|hole| hole.contains(key)),
             RowKey::Role(_) | RowKey::Auth | RowKey::User(_) => state.auth_doubt.is_none(),
-            RowKey::Position
-            | RowKey::Record(..)
-            | RowKey::Version
-            | RowKey::V2Node(_)
-            | RowKey::V2Event(_) => false,
+            RowKey::V2Node(_) => {
+                state.lacks_v2_keys = true;
+                false
+            }
+            RowKey::Position | RowKey::Record(..) | RowKey::Version | RowKey::V2Event(_) => false,
         };
         if is_kept {
             let value = Bytes::copy_from_slice(&location.read(key, files)?);

@@ -53,6 +53,8 @@ pub struct Salvaged {
     pub losses: Vec<String>,
     /// Whether clients may have seen a higher revision than the store's.
     pub is_revision_unknown: bool,
+    /// Whether the files have v2 keys that the store lacks.
+    pub lacks_v2_keys: bool,
 }
 
 /// Why no store was salvaged.

@@ -43,6 +43,7 @@ pub(super) struct State {
     pub is_incomplete: bool,
     pub is_revision_unknown: bool,
     pub may_lack_leases: bool,
+    pub lacks_v2_keys: bool,
     pub replaced_leases: BTreeSet<LeaseId>,
     ended_leases: BTreeSet<LeaseId>,
     /// The ranges of lost entries, and how many of them are of an unknown kind.
@@ -169,6 +170,10 @@ impl State {
             | Action::Compact(_)
             | Action::Alarm(_)
             | Action::RaisedAlarm(_) => true,
+            Action::V2Change(_) => {
+                self.lacks_v2_keys = true;
+                false
+            }
             // These assume a complete state, and a restore discards their effects.
             Action::LeaseCheckpoint(_)
             | Action::Configuration(_)
@@ -176,8 +181,7 @@ impl State {
             | Action::MemberChange(_)
             | Action::Voters(_)
             | Action::Downgrade(_)
-            | Action::Running(_)
-            | Action::V2Change(_) => false,
+            | Action::Running(_) => false,
         }
     }
 
@@ -213,7 +217,12 @@ impl State {
             // etcd 3.4 takes its revision only from a compaction that has finished.
             while store.remove_compacted(SWEEP).left == Left::More {}
         }
-        Salvaged { store, losses, is_revision_unknown: self.is_revision_unknown }
+        Salvaged {
+            store,
+            losses,
+            is_revision_unknown: self.is_revision_unknown,
+            lacks_v2_keys: self.lacks_v2_keys,
+        }
     }
 }
 

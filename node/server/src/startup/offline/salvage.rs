@@ -32,6 +32,8 @@ pub struct Salvage {
     pub is_torn: bool,
     /// Whether clients may have seen a higher revision than the store's.
     pub is_revision_unknown: bool,
+    /// Whether the files have v2 keys that the store lacks.
+    pub lacks_v2_keys: bool,
 }
 
 /// A WAL directory whose unreadable sectors read as corrupt ones.
@@ -59,9 +61,16 @@ pub fn salvage_stopped(data: &DataDir, without_auth: bool) -> Result<Salvage, St
         }
     }
     match salvage::salvage(inventory, &log, Arc::new(files), without_auth) {
-        Ok(salvage::Salvaged { store, losses, is_revision_unknown, .. }) => {
+        Ok(salvage::Salvaged { store, losses, is_revision_unknown, lacks_v2_keys }) => {
             let is_torn = log.is_torn();
-            Ok(Salvage { store, losses, is_corrupt: true, is_torn, is_revision_unknown })
+            Ok(Salvage {
+                store,
+                losses,
+                is_corrupt: true,
+                is_torn,
+                is_revision_unknown,
+                lacks_v2_keys,
+            })
         }
         Err(error @ salvage::Error::Auth(_)) => Err(format!(
             "{error}. No backup was written. Check that {} is the member's WAL directory, or pass \
@@ -99,6 +108,7 @@ fn read_intact(data: &DataDir) -> Result<Option<Salvage>, String> {
                 is_corrupt: false,
                 is_torn: wal.torn > 0,
                 is_revision_unknown: false,
+                lacks_v2_keys: false,
             }))
         }
         Err(corruption) if !is_salvageable(&corruption) => {
