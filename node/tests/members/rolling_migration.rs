@@ -12,11 +12,12 @@ use crate::common::cluster::start_all;
 use crate::common::etcd::Release;
 use crate::common::watch::{Stream, from, one};
 use crate::common::writers::Writers;
-use crate::common::{Server, files, run_to_exit, wait};
+use crate::common::{Server, files, run_to_exit, send_http, wait};
 use crate::migration::{assert_has_keys, change, releases};
 use crate::restore::{path_str, utl, utl_ok};
 
 const FLAG: &str = "--migrate-from-etcd";
+const DROP_V2: &str = "--migrate-drop-v2-keys";
 
 fn etcd_cluster(release: &Release, size: usize) -> Vec<Server> {
     let members = Server::cluster(size).into_iter();
@@ -291,6 +292,51 @@ fn a_failed_conversion_changes_nothing() {
         assert!(code == Some(1) && output.contains("v2 keys, which are not migrated"), "{output}");
     }
     assert_eq!(files(&member.data), before);
+}
+
+#[test]
+fn v2_keys_block_a_migration_until_they_are_deleted_or_given_up() {
+    let test = "v2_keys_block_a_migration_until_they_are_deleted_or_given_up";
+    let Some(release) = Release::installed(test) else { return };
+    // The keys are in the WAL, or in a snapshot.
+    for count in ["--snapshot-count=100000", "--snapshot-count=1"] {
+        let mut etcd =
+            Server::single().into_program(&release.server).with("--enable-v2").with(count);
+        let migrate = |etcd: &Server, flags: &[&str]| {
+            let new = tempfile::tempdir().unwrap();
+            let directories =
+                ["--data-dir", path_str(&etcd.data), "--new-data-dir", path_str(new.path())];
+            utl([&["migrate"], &directories[..], flags].concat())
+        };
+        for (requests, has_keys) in [
+            (&["PUT /v2/keys/a/b?value=1", "DELETE /v2/keys/a/b"][..], false),
+            (&["POST /v2/keys/queue?value=1", "DELETE /v2/keys/queue?recursive=true"], false),
+            (
+                &[
+                    "PUT /v2/keys/a/b?value=1",
+                    "DELETE /v2/keys/a/b?prevValue=2",
+                    "DELETE /v2/keys/a?dir=true",
+                ],
+                true,
+            ),
+        ] {
+            etcd.run();
+            for request in requests {
+                send_http(&etcd.client_url, request, "", "").unwrap();
+            }
+            etcd.stop("TERM");
+            let (code, output) = migrate(&etcd, &[]);
+            assert_eq!(code, Some(i32::from(has_keys)), "{count} {requests:?}: {output}");
+            assert_eq!(output.contains("Add --drop-v2-keys"), has_keys, "{output}");
+        }
+        assert_eq!(migrate(&etcd, &["--drop-v2-keys"]).0, Some(0));
+
+        let mut member = etcd.without("--enable-v2");
+        member.become_quorate(&[FLAG]);
+        let (code, output) = member.run_expecting_failure();
+        assert!(code == Some(1) && output.contains(DROP_V2), "{output}");
+        member.with(DROP_V2).run();
+    }
 }
 
 fn restore_with_etcd(release: &Release, member: &Server, backup: &Path) {

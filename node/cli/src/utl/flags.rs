@@ -61,6 +61,9 @@ pub(crate) enum Command {
         /// Token of the migrated cluster
         #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
         initial_cluster_token: String,
+        /// Migrate although etcd has v2 keys, which are lost
+        #[arg(long)]
+        drop_v2_keys: bool,
     },
     /// Lets etcd start again on a member that --migrate-from-etcd has fenced, if that is still safe
     Unfence {

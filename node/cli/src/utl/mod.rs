@@ -116,8 +116,15 @@ fn dispatch(line: Line) -> Result<(), Failure> {
             }
         }
         Command::Defrag { data_dir } => offline::defragment(&data_dir),
-        Command::Migrate { data_dir, wal_dir, new_data_dir, initial_cluster_token } => {
-            offline::migrate(&data_dir, wal_dir.as_deref(), new_data_dir, &initial_cluster_token)
+        Command::Migrate {
+            data_dir,
+            wal_dir,
+            new_data_dir,
+            initial_cluster_token,
+            drop_v2_keys,
+        } => {
+            let token = &initial_cluster_token;
+            offline::migrate(&data_dir, wal_dir.as_deref(), new_data_dir, token, drop_v2_keys)
         }
         Command::Unfence { data_dir, wal_dir, force } => {
             unfence::run(&data_dir, wal_dir.as_deref(), force)

@@ -184,6 +184,7 @@ pub(crate) fn migrate(
     wal: Option<&Path>,
     new: PathBuf,
     token: &str,
+    drop_v2_keys: bool,
 ) -> Result<(), Failure> {
     if !etcd::is_data_dir(data).map_err(failed)? {
         return Err(failed(format!(
@@ -196,7 +197,14 @@ pub(crate) fn migrate(
     }
     let target = Target { data: new, wal: None };
     target.check().map_err(failed)?;
-    let Etcd { store, members, .. } = etcd::read(data, wal).map_err(failed)?;
+    let Etcd { store, members, has_v2_keys, .. } = etcd::read(data, wal).map_err(failed)?;
+    if has_v2_keys && !drop_v2_keys {
+        return Err(failed(
+            "clients have written v2 keys, which are not migrated: to keep them, export them from \
+             etcd with GET /v2/keys?recursive=true, and write them again after the migration. Add \
+             --drop-v2-keys to migrate without them",
+        ));
+    }
     let members = members.map_err(failed)?.current;
     let mut all = members.values();
     let (Some(member), None) = (all.next(), all.next()) else {

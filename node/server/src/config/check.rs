@@ -75,6 +75,7 @@ pub(crate) fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Conf
         bootstrap_with_quorum: flags.membership.bootstrap_with_quorum,
         force_without_peer_check: flags.membership.force_without_peer_check,
         migrate_from_etcd: flags.membership.migrate_from_etcd,
+        migrate_drop_v2_keys: flags.membership.migrate_drop_v2_keys,
         space: flags.space.check(features, cgroup::memory_limit(), &mut notices)?,
         compared: flags.comparisons.check(features)?,
         remarks: notices,

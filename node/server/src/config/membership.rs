@@ -39,6 +39,10 @@ pub(crate) struct MembershipFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub migrate_dry_run: bool,
+    /// Let --migrate-from-etcd proceed although etcd has v2 keys, which are lost
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
+    pub migrate_drop_v2_keys: bool,
     /// Deprecated alias of --max-learners
     #[arg(long, value_name = "MEMBERS", hide = true)]
     experimental_max_learners: Option<u32>,

@@ -309,6 +309,8 @@ pub struct Config {
     pub bootstrap_with_quorum: bool,
     /// Whether to migrate the data directory if it is an etcd member's.
     pub migrate_from_etcd: bool,
+    /// Whether a migration may drop etcd's v2 keys.
+    pub migrate_drop_v2_keys: bool,
     /// Storage limits and history retention.
     pub space: SpaceConfig,
     /// Continuous backup, if it is enabled.

@@ -48,7 +48,7 @@ pub struct Etcd {
     pub owner: Option<Identity>,
     /// The members of its cluster. A backup does not need them, so an error is left to the caller.
     pub members: Result<Membership, String>,
-    /// Whether keys were written through the v2 API. They are not in `store`.
+    /// Whether it may have v2 keys. They are not in `store`.
     pub has_v2_keys: bool,
 }
 

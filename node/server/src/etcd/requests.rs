@@ -177,7 +177,7 @@ impl Kind {
     }
 
     fn v2_put(&self) -> Option<(&str, &Bytes)> {
-        let Self::V2(v2::Request { method, path, value }) = self else { return None };
+        let Self::V2(v2::Request { method, path, value, .. }) = self else { return None };
         (method == "PUT").then_some((str::from_utf8(path).ok()?, value))
     }
 }

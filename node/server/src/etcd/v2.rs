@@ -1,5 +1,6 @@
 //! etcd's v2 store. Before 3.6, it holds the membership under `/0`, and the clients' keys under `/1`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -20,6 +21,14 @@ pub(crate) struct Request {
     pub path: Bytes,
     #[prost(bytes = "bytes", tag = "4")]
     pub value: Bytes,
+    #[prost(bool, tag = "5")]
+    is_directory: bool,
+    #[prost(bytes = "bytes", tag = "6")]
+    previous_value: Bytes,
+    #[prost(uint64, tag = "7")]
+    previous_index: u64,
+    #[prost(bool, tag = "12")]
+    is_recursive: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -62,19 +71,57 @@ pub(crate) fn read_snapshot(path: &Path) -> Option<(Value, Configuration)> {
     Some((serde_json::from_slice(&v2_store).ok()?, metadata.configuration))
 }
 
-/// Whether the latest snapshot in `snap` has keys of clients, or a later entry writes one.
+/// Whether clients' keys may exist after the latest snapshot in `snap` and the later entries. The
+/// result of a request is unknown, so a key remains unless an unconditional delete removes it.
 pub(crate) fn has_keys(snap: &Path, log: &Log) -> bool {
     let files = numbered_files(snap, "snap").unwrap_or_default();
     let latest = files.iter().rev().find_map(|(path, index)| Some((*index, read_snapshot(path)?)));
     let (index, (store, _)) = latest.unwrap_or_default();
-    let keys = store.pointer("/Root/Children/1/Children").and_then(Value::as_object);
-    let later = log.entries.values().filter(|entry| entry.index > index);
-    let mut requests = later.filter_map(|entry| {
-        let Kind::V2(request) = Kind::of(entry)? else { return None };
-        Some(request)
-    });
-    keys.is_some_and(|keys| !keys.is_empty())
-        || requests.any(|it| it.path.starts_with(b"/1/") && matches!(&*it.method, b"PUT" | b"POST"))
+    let mut keys = BTreeSet::new();
+    if let Some(root) = store.pointer("/Root/Children/1") {
+        add_keys(root, "/1", &mut keys);
+    }
+    for entry in log.entries.values().filter(|entry| entry.index > index) {
+        if let Some(Kind::V2(request)) = Kind::of(entry) {
+            track_keys(&request, &mut keys);
+        }
+    }
+    // The root itself is not a key.
+    keys.iter().any(|key| key.starts_with("/1/"))
+}
+
+/// Adds the paths of the keys at or below a node of a snapshot.
+fn add_keys(node: &Value, path: &str, keys: &mut BTreeSet<String>) {
+    let Some(children) = node["Children"].as_object() else {
+        keys.insert(path.to_owned());
+        return;
+    };
+    for (name, child) in children {
+        add_keys(child, &format!("{path}/{name}"), keys);
+    }
+}
+
+fn track_keys(request: &Request, keys: &mut BTreeSet<String>) {
+    let path = String::from_utf8_lossy(&request.path).into_owned();
+    let is_conditional = !request.previous_value.is_empty() || request.previous_index != 0;
+    match &*request.method {
+        b"PUT" if !request.is_directory => {
+            keys.insert(path);
+        }
+        // etcd chooses the key's name.
+        b"POST" if !request.is_directory => {
+            keys.insert(path + "/");
+        }
+        // etcd rejects deleting the root.
+        b"DELETE" if !is_conditional && path != "/1" => {
+            keys.remove(&path);
+            if request.is_recursive {
+                let directory = path + "/";
+                keys.retain(|key| !key.starts_with(&directory));
+            }
+        }
+        _ => {}
+    }
 }
 
 #[cfg(test)]

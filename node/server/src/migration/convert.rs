@@ -190,14 +190,15 @@ fn check_members(config: &Config, log: &Log, report: ReportLookups<'_>) -> Resul
 }
 
 fn check_v2(config: &Config, has_keys: bool) -> Result<(), Error> {
-    if has_keys && config.v2 {
+    if has_keys && !config.migrate_drop_v2_keys {
         return Err(ErrorKind::Startup.with(
-            "clients have written v2 keys, which are not migrated: export them, and migrate \
-                    without --enable-v2",
+            "clients have written v2 keys, which are not migrated: to keep them, export them from \
+             etcd with GET /v2/keys?recursive=true, and write them again after the migration. Add \
+             --migrate-drop-v2-keys to migrate without them",
         ));
     }
     if has_keys {
-        tracing::warn!("clients have written v2 keys, which are not migrated");
+        tracing::warn!("dropping etcd's v2 keys, as --migrate-drop-v2-keys allows");
     }
     Ok(())
 }

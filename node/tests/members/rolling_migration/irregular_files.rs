@@ -161,6 +161,11 @@ fn a_member_whose_conversion_is_blocked_joins_after_the_takeover() {
     blocked.start();
     put(&blocked, "v");
     assert_eq!(blocked.post("/v2/keys/queue?value=1", "").0, 201);
+    let replace = |member: &mut Server| {
+        member.kill();
+        member.become_quorate(&[FLAG, DROP_V2]);
+        member.start();
+    };
     replace(&mut members[0]);
     await_log(&members[0], "waiting until a quorum");
     blocked.kill();
