@@ -10,12 +10,13 @@ use quorate_common::to_stderr;
 /// Returns the name to show in help: that of etcd's tool if the binary was invoked as such, and
 /// otherwise our own.
 pub(crate) fn display_name(etcd_name: &'static str, own_name: &'static str) -> &'static str {
+    if is_invoked_as(etcd_name) { etcd_name } else { own_name }
+}
+
+/// Whether the binary was invoked under this name.
+pub(crate) fn is_invoked_as(name: &str) -> bool {
     let program = std::env::args_os().next().unwrap_or_default();
-    if Path::new(&program).file_name() == Some(OsStr::new(etcd_name)) {
-        etcd_name
-    } else {
-        own_name
-    }
+    Path::new(&program).file_name() == Some(OsStr::new(name))
 }
 
 /// Prints any error, and returns the exit code.

@@ -1,12 +1,14 @@
 //! Backups use etcd's format: etcdctl can read them, and etcd can run from them.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
 use crate::common::cluster::start_all;
 use crate::common::etcd::Release;
-use crate::common::{Server, quorate, run_to_exit};
-use crate::ctl_revert::ctl;
+use crate::common::{Server, quorate, run_to_exit, wait};
+use crate::ctl_revert::{command, ctl};
+use crate::membership::grow;
 use crate::restore::{path_str, utl_ok};
 
 /// Runs a command that must succeed, and returns its output.
@@ -166,4 +168,40 @@ fn a_backup_says_that_it_omits_existing_v2_keys() {
             assert_eq!(output.contains("omits the member's v2 keys"), has_keys, "{output}");
         }
     }
+}
+
+#[test]
+fn a_backup_without_a_quorum_is_saved_only_on_request() {
+    let mut members = vec![Server::single()];
+    members[0].run();
+    grow(&mut members, "learner", "--learner");
+    let [voter, learner] = &mut members[..] else { unreachable!() };
+    let file = learner.data.with_file_name("backup");
+    let save = format!("snapshot save {}", path_str(&file));
+    ctl(voter, "put k acknowledged");
+    // On a loaded machine, the read index may be late.
+    let output = wait("a current backup", || {
+        let (code, output) = run_to_exit(command(learner, &save));
+        (code == Some(0)).then_some(output)
+    });
+    assert!(!output.contains("may lack"), "{output}");
+    assert!(std::fs::read(&file).unwrap().windows(12).any(|it| it == b"acknowledged"));
+    std::fs::remove_file(&file).unwrap();
+
+    voter.kill();
+    let mut etcdctl = quorate();
+    etcdctl.arg0("etcdctl").args(["--command-timeout=30s", "--endpoints", &learner.client_url]);
+    etcdctl.args(format!("{save}.etcdctl").split(' '));
+    let allowed = command(learner, &format!("{save}.allowed --allow-stale"));
+    let runs = [(command(learner, &save), "", 1), (allowed, "allowed", 0), (etcdctl, "etcdctl", 0)];
+    std::thread::scope(|scope| {
+        for (command, extension, expected) in runs {
+            let file = file.with_extension(extension);
+            scope.spawn(move || {
+                let (code, output) = run_to_exit(command);
+                assert_eq!((code, file.exists()), (Some(expected), expected == 0), "{output}");
+                assert!(output.contains("may lack recent writes"), "{output}");
+            });
+        }
+    });
 }

@@ -87,7 +87,11 @@ async fn a_full_disk_raises_an_alarm_only_when_no_quorum_has_space() {
     let backup = full.data.with_file_name("backup.db");
     for (member, is_stale) in [(full, true), (healthy, false)] {
         let (code, text) = ctl(&[member], &["snapshot", "save", backup.to_str().unwrap()]);
-        assert_eq!((code, text.contains("may lack recent writes")), (Some(0), is_stale), "{text}");
+        assert_eq!(
+            (code, text.contains("may lack recent writes")),
+            (Some(i32::from(is_stale)), is_stale),
+            "{text}"
+        );
     }
 
     fs::remove_file(file).unwrap();

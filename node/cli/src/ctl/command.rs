@@ -7,7 +7,7 @@ use quorate_common::version;
 
 use super::{
     api_version, check, compaction, elect, endpoint, keep_alive, kv, lease, lock, member, mirror,
-    quota_usage, revert, txn, user, watch,
+    quota_usage, revert, snapshot, txn, user, watch,
 };
 use crate::utl;
 
@@ -217,7 +217,7 @@ pub(crate) enum Snapshot {
     Restore(utl::Restore),
     /// Saves a backup of the cluster's data to a file
     #[command(override_usage = "<filename>")]
-    Save,
+    Save(snapshot::Save),
     /// Verifies a backup and prints its status (also in quorate utl)
     #[command(override_usage = "<filename>")]
     Status,

@@ -209,7 +209,9 @@ async fn execute(
             }
         },
         Command::Snapshot(Snapshot::Restore(flags)) => snapshot::restore(flags, settings),
-        Command::Snapshot(Snapshot::Save) => snapshot::save(args, settings, printer).await,
+        Command::Snapshot(Snapshot::Save(flags)) => {
+            snapshot::save(&flags, args, settings, printer).await
+        }
         Command::Snapshot(Snapshot::Status) => snapshot::status(args, settings),
         Command::Status => status::status(args, settings, printer).await,
         Command::Txn(flags) => txn::txn(&flags, args, settings, printer).await,

@@ -13,11 +13,12 @@ use std::path::Path;
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::Bytes;
+use clap::Args;
 use quorate_client::client::{Client, UserChannel};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::log::log;
 use quorate_client::status::{error_text, refusal};
-use quorate_common::grpc::protocol::BACKUP_OMITS_V2;
+use quorate_common::grpc::protocol::{BACKUP_IS_STALE, BACKUP_OMITS_V2};
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_common::runtime::wait_for_signal;
 use quorate_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
@@ -26,12 +27,22 @@ use tonic::Streaming;
 use super::print::Printer;
 use super::settings::Settings;
 use super::user::string_args;
+use crate::invocation::is_invoked_as;
 use crate::partial_file::PartialFile;
 use crate::progress;
 use crate::utl;
 
+/// The flags of `snapshot save`.
+#[derive(Args)]
+pub(crate) struct Save {
+    /// Save the backup even if the member cannot confirm that it has all acknowledged writes
+    #[arg(long)]
+    allow_stale: bool,
+}
+
 /// `snapshot save <file>`
 pub(crate) async fn save(
+    flags: &Save,
     args: &[Vec<u8>],
     settings: &Settings,
     printer: &mut Printer<impl Write>,
@@ -47,7 +58,7 @@ pub(crate) async fn save(
     let client = Client::new(settings)?;
     let mut file = PartialFile::create(Path::new(&path))?;
     let version = tokio::select! {
-        version = receive(&client, settings, &mut file) => version?,
+        version = receive(flags, &client, settings, &mut file) => version?,
         // Exit normally, so that the partial file is removed, but with the signal's usual exit
         // code.
         Ok(signal) = wait_for_signal() => {
@@ -61,6 +72,7 @@ pub(crate) async fn save(
 
 /// Downloads the backup and verifies its checksum. Returns the server's version.
 async fn receive(
+    flags: &Save,
     client: &Client,
     settings: &Settings,
     file: &mut PartialFile,
@@ -68,6 +80,10 @@ async fn receive(
     let mut member = MaintenanceClient::new(connect(client, &settings.endpoints).await?);
     let response = client.in_time(member.snapshot(SnapshotRequest {})).await?;
     let response = response.map_err(|status| refusal(&status))?;
+    let is_stale = response.metadata().contains_key(BACKUP_IS_STALE);
+    if is_stale {
+        check_stale_is_allowed(flags)?;
+    }
     if response.metadata().contains_key(BACKUP_OMITS_V2) {
         utl::warn_of_v2_keys();
     }
@@ -91,12 +107,25 @@ async fn receive(
             "the backup is truncated or does not match its checksum",
         ));
     }
-    warn_if_stale(client, &mut member).await;
+    if !is_stale {
+        warn_of_member_errors(client, &mut member).await;
+    }
     Ok(version)
 }
 
-/// A member that has no leader or has paused its appends still serves a backup of what it has.
-async fn warn_if_stale(client: &Client, member: &mut MaintenanceClient<UserChannel>) {
+/// Under the name `etcdctl` it only warns, because recovery playbooks need a backup without a quorum.
+fn check_stale_is_allowed(flags: &Save) -> Result<(), Failure> {
+    let cause = "the backup may lack recent writes, because the member has no quorum or is lagging";
+    if !flags.allow_stale && !is_invoked_as("etcdctl") {
+        let remedy = "use another member, or add --allow-stale to save what this one has";
+        return Err(Failure::new(Exit::Error, format!("{cause}; nothing was saved: {remedy}")));
+    }
+    log("warn", cause);
+    Ok(())
+}
+
+/// etcd does not mark a stale backup, but its status shows that it has no leader.
+async fn warn_of_member_errors(client: &Client, member: &mut MaintenanceClient<UserChannel>) {
     let Ok(Ok(status)) = client.in_time(member.status(StatusRequest {})).await else { return };
     for error in status.get_ref().errors.iter().filter(|error| !error.contains("alarm:")) {
         log("warn", &format!("the backup may lack recent writes; the member reports: {error}"));

@@ -8,6 +8,8 @@ use tonic::{Code as GrpcCode, Status};
 /// The error message of a member that has no leader.
 pub const NO_LEADER: &str = "etcdserver: no leader";
 
+/// The response header of a backup that may lack acknowledged writes.
+pub const BACKUP_IS_STALE: &str = "quorate-backup-is-stale";
 /// The response header of a backup that omits existing v2 keys.
 pub const BACKUP_OMITS_V2: &str = "quorate-backup-omits-v2";
 

@@ -13,8 +13,9 @@ use futures_util::{Stream, StreamExt, stream};
 use quorate_common::grpc::protocol::status;
 use quorate_common::net::executor;
 use quorate_core::api::etcdserverpb::SnapshotResponse;
+use quorate_core::api::{Failure, Unavailable};
 use quorate_core::store::{Backup, BackupStep, Values};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use crate::member::Member;
@@ -30,6 +31,24 @@ const PAUSE: Duration = Duration::from_millis(1);
 const CHUNK_BYTES: usize = 256 << 10;
 /// The memory of a backup in progress: its loaded values, their pages, and the pieces in transit.
 pub(crate) const MEMORY: usize = 3 * STEP_BYTES;
+
+/// How long a backup waits for a read index. A client's usual timeout is 5 s.
+const READ_INDEX_WAIT: Duration = Duration::from_secs(3);
+
+/// Waits briefly until the store has all acknowledged writes, and returns whether it does. It leaves
+/// half of the client's `deadline` for a backup without them.
+pub(crate) async fn catch_up(member: &Member, deadline: Option<Duration>) -> bool {
+    let limit = deadline.map_or(READ_INDEX_WAIT, |deadline| READ_INDEX_WAIT.min(deadline / 2));
+    let read = async {
+        loop {
+            match member.catch_up().await {
+                Err(Failure::Unavailable(Unavailable::LeaderChanged)) => {}
+                result => return result.is_ok(),
+            }
+        }
+    };
+    timeout(limit, read).await.unwrap_or(false)
+}
 
 /// The messages of one backup.
 pub(crate) struct BackupStream {

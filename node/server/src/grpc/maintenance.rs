@@ -1,12 +1,14 @@
 //! The Maintenance service.
 //!
 //! Status, Hash, HashKV, Defragment and Snapshot are served locally, with or without a leader
-//! (MA-4).
+//! (MA-4). Snapshot first waits briefly for a read index. Without one, it marks its response instead
+//! of failing, because recovery tools take a backup of a member that has lost its quorum.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_common::grpc::protocol::{BACKUP_OMITS_V2, status};
+use quorate_common::grpc::deadline;
+use quorate_common::grpc::protocol::{BACKUP_IS_STALE, BACKUP_OMITS_V2, status};
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_server;
 use quorate_common::net::remote::Remote;
 use quorate_common::version;
@@ -128,10 +130,12 @@ impl maintenance_server::Maintenance for Maintenance {
     ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
         let from = Remote::ip_in(request.extensions()).map(tracing::field::display);
         let client = request.extensions().get().cloned();
+        let deadline = deadline::timeout(request.metadata().as_ref());
         match serve(&self.0, request, |_| RouterRequest::Permit(Method::Snapshot)).await? {
             RouterResponse::Permitted => {}
             other => unexpected("backup", &other),
         }
+        let is_current = backup::catch_up(&self.0, deadline).await;
         let ticket = client.map(|client| self.0.responses.open(client));
         if let Some(ticket) = &ticket {
             let acquired = ticket.acquire(backup::MEMORY).await;
@@ -141,6 +145,10 @@ impl maintenance_server::Maintenance for Maintenance {
         let backup: BoxStream<_> = Box::pin(BackupStream::start(Arc::clone(&self.0)));
         let mut response = Response::new(backup);
         // etcd's clients ignore these headers, so the member logs them too.
+        if !is_current {
+            tracing::warn!(from, "the backup may lack recent writes: no quorum has confirmed it");
+            response.metadata_mut().insert(BACKUP_IS_STALE, MetadataValue::from_static("true"));
+        }
         if self.0.store().has_v2_keys() {
             tracing::warn!(from, "the backup omits the v2 keys");
             response.metadata_mut().insert(BACKUP_OMITS_V2, MetadataValue::from_static("true"));

@@ -61,7 +61,7 @@ impl Member {
     }
 
     /// Waits until the store has applied everything committed before this call.
-    async fn catch_up(&self) -> Result<(), Failure> {
+    pub(crate) async fn catch_up(&self) -> Result<(), Failure> {
         let request = Request::Members { linearizable: true };
         // Boxed, because few streams need this large future.
         Box::pin(self.calls().call(Call { caller: Caller::System, request })).await.map(drop)
