@@ -19,7 +19,7 @@ use crate::wal::Identity;
 /// A later release may append fields.
 const BODY_BYTES: usize = 49;
 
-/// A member's retention and progress. It is replaced every five minutes.
+/// A member's retention and progress. It is replaced every five minutes, and at shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Report {
     pub identity: Identity,
@@ -28,7 +28,7 @@ pub struct Report {
     pub written_ms: u64,
     /// When the archive last had all that the cluster had committed, by the same clock.
     pub caught_up_ms: Option<u64>,
-    /// The commit index at that time.
+    /// The last entry that the member has archived, which is at least the commit index at that time.
     pub index: Index,
 }
 

@@ -84,7 +84,13 @@ impl Member {
                 let expected = self.last_complete.clone().filter(|_| !is_replaced);
                 self.missing = self.missing.take().or(expected).filter(|id| !bucket.has_base(id));
             }
-            ArchiveEvent::Stopped => self.starts = 0,
+            ArchiveEvent::Stopped => {
+                self.starts = 0;
+                let is_undisturbed = now > process.disturbed + POLL_INTERVAL;
+                if is_undisturbed && process.running.is_some() && process.reported < now {
+                    return Err("shuts down without a final report".to_owned());
+                }
+            }
             ArchiveEvent::Disturbed(slot, until) => {
                 process.disturbed = process.disturbed.max(until);
                 self.has_outdated_files |=

@@ -303,7 +303,8 @@ impl Coordinator {
         let archiver = &self.cx.archiver;
         let is_idle = |job: Job| !self.jobs[job as usize].is_busy;
         let has_no_uploads = archiver.is_finished(now) && !self.backlog.is_uploading();
-        (has_no_uploads || archiver.has_shutdown_timed_out(now))
+        let has_reported = self.reporter.has_started_final && is_idle(Job::Report);
+        ((has_no_uploads && has_reported) || archiver.has_shutdown_timed_out(now))
             && is_idle(Job::State)
             && is_idle(Job::Spool)
     }

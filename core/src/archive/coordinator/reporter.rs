@@ -1,4 +1,5 @@
-//! Writes the member's [`Report`]: at startup, when it has first caught up, and every five minutes.
+//! Writes the member's [`Report`]: at startup, when it has first caught up, every five minutes, and
+//! after the last upload of a shutdown. Only a report can prove that the last segments are lost.
 //!
 //! A partitioned member has archived all that it knows. So it is caught up only as of a time at
 //! which it followed a leader, once the commit index of that time is restorable.
@@ -15,6 +16,9 @@ pub(super) struct Reporter {
     target: Option<(Index, Duration)>,
     caught_up: Option<(Index, Duration)>,
     due: Duration,
+    /// Whether a shutdown's report has been started. It is not retried, so that a destination that
+    /// is down delays no shutdown that has nothing to upload.
+    pub has_started_final: bool,
 }
 
 impl Reporter {
@@ -31,14 +35,20 @@ impl Reporter {
     }
 
     pub(crate) fn next_task(&mut self, cx: &mut Context, now: Now) -> Option<Task> {
-        if now.monotonic < self.due {
+        let is_final = cx.archiver.is_finished(now) && !self.has_started_final;
+        if now.monotonic < self.due && !is_final {
             return None;
         }
+        self.has_started_final |= is_final;
         self.due = now.monotonic + 5 * cx.minute();
         if let Some((index, at)) = self.caught_up {
             let age = now.monotonic.saturating_sub(at);
             cx.state.caught_up_index = index.0;
             cx.state.caught_up_ms = Some(now.unix_ms.saturating_sub(millis(age)));
+        }
+        // These entries exist even if the member no longer knows how current they are.
+        if let Some(archived) = cx.archiver.archived {
+            cx.state.caught_up_index = cx.state.caught_up_index.max(archived.id.index.0);
         }
         let report = Report {
             identity: cx.config.identity,

@@ -180,3 +180,31 @@ fn segments_that_were_pruned_during_a_stalled_base_are_replaced_at_once() {
     machine.wait(20);
     assert_eq!(machine.bucket.revision(Target::Latest), Ok(2));
 }
+
+#[test]
+fn a_shutdown_reports_its_last_entry_even_without_a_leader() {
+    for has_leader in [true, false] {
+        let mut machine = Machine::new(config());
+        machine.wait(10);
+        machine.has_leader = has_leader;
+        machine.apply(1);
+        machine.shut_down();
+        assert!(machine.process.is_finished(machine.bucket.now()));
+        let is_loss_known = |machine: &mut Machine| {
+            let catalog = machine.bucket.catalog();
+            Reports::read(&catalog, &mut machine.bucket).ahead_of(&catalog).next().is_some()
+        };
+        assert!(!is_loss_known(&mut machine));
+        machine.bucket.objects.retain(|name, _| !name.contains("/log/"));
+        assert!(is_loss_known(&mut machine));
+    }
+}
+
+#[test]
+fn a_rejected_final_report_delays_no_shutdown() {
+    let mut machine = Machine::new(config());
+    machine.wait(10);
+    machine.bucket.is_down = true;
+    machine.shut_down();
+    assert!(machine.process.is_finished(machine.bucket.now()));
+}
