@@ -237,7 +237,7 @@ fn a_member_expires_only_its_own_generations_and_flushes_at_shutdown() {
     assert_contains(&archive.utl(1, "export x"), "--generation");
     assert_eq!(ctl(&archive.restore(&format!("--generation {id}")), "get a"), "a\nbefore\n");
     let time = orphan["last"]["time"].as_str().unwrap();
-    assert_contains(&archive.utl(0, &format!("export x --time {time}")), "several histories");
+    assert_contains(&archive.utl(0, &format!("export x --time {time}")), "at revision 4,");
     assert_contains(&archive.utl(0, "prune --yes"), "No generation has expired");
     assert_contains(&archive.utl(0, &format!("prune --generation {id}")), "add --yes");
     assert!(archive.generations().contains(&orphan));

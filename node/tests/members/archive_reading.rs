@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, thread};
 
-use quorate_core::archive::{Catalog, Listed, Report};
+use quorate_core::archive::Report;
 use quorate_core::types::{ClusterId, Index, NodeId};
 use quorate_core::wal::Identity;
 
@@ -33,51 +33,38 @@ fn three_generations() -> (Archive, Vec<String>) {
 }
 
 #[test]
-fn verify_reports_gaps_and_the_age_but_fails_on_them_only_on_request() {
+fn verify_fails_on_a_gap_until_it_is_pruned_and_on_the_age_only_on_request() {
     let (archive, ids) = three_generations();
     assert_contains(&archive.utl(0, "verify --replay --max-age 1h"), "Age: ");
     assert_contains(&archive.utl(1, "verify --max-age 1ms"), "the archive is stale");
     archive.utl(0, &format!("prune --generation {} --yes", ids[1]));
-    assert_contains(&archive.utl(0, "verify"), "Gap: revisions 4 to 4");
+    assert_contains(&archive.utl(1, "verify"), "Gap: revisions 4 to 4");
     assert_contains(&archive.utl(1, "verify --replay"), "gaps in the archive: 1");
-}
-
-/// Adds the report of a member that has archived all of the last generation. Returns its path.
-fn report_last_entry(archive: &Archive) -> PathBuf {
-    let root = Path::new(&archive.url);
-    let listing = files(root).into_keys().map(|path| {
-        let name = path.strip_prefix(root).unwrap().display().to_string();
-        Listed { name, size: 0, modified: 0 }
-    });
-    let last = Catalog::new(listing).generations().last().unwrap().clone();
-    let (identity, index) = (last.identity().unwrap(), last.range().unwrap().1.id.index);
-    let report =
-        Report { identity, retention: Duration::ZERO, index, written_ms: 0, caught_up_ms: Some(0) };
-    let path = root.join(Report::name(1));
-    fs::write(&path, report.encode(&Report::name(1))).unwrap();
-    path
+    assert_contains(&archive.utl(0, "export x"), "at revision 7");
+    archive.utl(0, &format!("prune --generation {} --yes", ids[0]));
+    archive.utl(0, "verify");
 }
 
 #[test]
-fn a_report_proves_the_loss_of_the_last_entries() {
+fn the_final_report_proves_the_loss_of_the_last_entries() {
     let (archive, ids) = three_generations();
-    let report = report_last_entry(&archive);
     assert!(!archive.utl(0, "export x").contains("Warning"));
     fs::remove_dir_all(format!("{}/v1/{}/log", archive.url, ids[2])).unwrap();
     // Removing another generation does not hide the loss.
     archive.utl(0, &format!("prune --generation {} --yes", ids[0]));
-    assert_contains(&archive.utl(1, "verify --replay"), &Report::name(1));
-    assert_contains(&archive.utl(0, "verify"), "the last entries are missing");
-    assert_contains(&archive.utl(0, "export x"), "revision 5 is not the cluster's latest state");
+    for command in ["verify", "verify --replay", "export y"] {
+        assert_contains(&archive.utl(1, command), "entries are lost");
+    }
+    assert_contains(&archive.utl(1, "export y"), "use --revision 5");
+    assert!(!archive.scratch.path().join("y").exists());
     assert!(!archive.utl(0, "export x --revision 5").contains("Warning"));
-    fs::remove_dir_all(report.parent().unwrap()).unwrap();
+    fs::remove_dir_all(format!("{}/v1/members", archive.url)).unwrap();
     assert_contains(&archive.utl(0, "verify --replay"), "The archive is intact");
 }
 
 #[test]
 fn what_prune_has_removed_is_no_loss() {
     let (archive, ids) = three_generations();
-    report_last_entry(&archive);
     archive.utl(0, &format!("prune --generation {} --yes", ids[2]));
     assert_contains(&archive.utl(0, "verify --replay"), "The archive is intact");
     assert!(!archive.utl(0, "export x").contains("Warning"));
@@ -85,17 +72,24 @@ fn what_prune_has_removed_is_no_loss() {
 
 #[test]
 fn a_fork_is_logged_and_not_called_intact() {
-    let (archive, _) = three_generations();
+    let (archive, ids) = three_generations();
     archive.utl(0, "export out.db --revision 4");
     let mut restored = archive.configure(Server::single());
     restore(&restored, &archive.scratch.path().join("out.db"), &[]);
     restored.run();
     wait_for_log(&restored, "has another history");
     for command in ["verify", "verify --replay"] {
-        let output = archive.utl(0, command);
+        let output = archive.utl(1, command);
         assert!(output.contains("has a fork") && !output.contains("intact"), "{output}");
         assert!(!output.contains("Gap"), "the bump skips no revision that existed: {output}");
     }
+    assert_contains(&archive.utl(1, "export x"), "--generation");
+    assert_contains(&archive.utl(0, &format!("export x --generation {}", ids[2])), "revision 7,");
+    for id in ids {
+        archive.utl(0, &format!("prune --generation {id} --yes"));
+    }
+    archive.utl(0, "verify");
+    assert_contains(&archive.utl(0, "export x"), "revision 1000000004,");
 }
 
 #[test]
@@ -131,7 +125,7 @@ fn prune_keeps_the_longest_recorded_retention() {
     assert_contains(&archive.utl(0, "prune"), "Keeping 720h0m0s, the retention of member ab");
     fs::write(&path, "corrupted").unwrap();
     assert_contains(&archive.utl(1, "prune --yes"), "set --retention");
-    assert_contains(&archive.utl(0, "verify"), "cannot read the member's report");
+    assert_contains(&archive.utl(1, "verify"), "cannot read the member's report");
     assert_contains(&archive.utl(0, "prune --retention 0s --yes"), "Removed generation");
 }
 

@@ -2,12 +2,13 @@
 //!
 //! The core decides what can be restored or removed. Members may keep archiving meanwhile.
 
+mod export;
 mod list;
 mod reader;
 mod verify;
 
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,15 +17,12 @@ use clap::{Args, Subcommand, value_parser};
 use quorate_client::failure::Failure;
 use quorate_common::logging::format_timestamp;
 use quorate_common::{clock, go, to_stderr};
-use quorate_core::archive::{
-    CLOCK, Catalog, Generation, GenerationId, Mark, Reports, Restorer, Target,
-};
+use quorate_core::archive::{CLOCK, Catalog, GenerationId, Mark, Reports, Restorer, Target};
 
 pub(crate) use self::reader::Reader;
 use super::ownership::write_as_owner_of;
-use super::{failed, offline, print};
+use super::{failed, print};
 use crate::output::Format;
-use crate::partial_file::PartialFile;
 
 /// What `prune` keeps at least, unless `--retention` is given.
 const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 3600);
@@ -33,11 +31,11 @@ const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 3600);
 pub(crate) enum Archive {
     /// Shows the revisions and times that can be restored, and any gaps
     List(Selection),
-    /// Reads and checks every object, and reports gaps and the archive's age
+    /// Checks every object, and fails on any corruption, loss, gap or fork
     Verify {
         #[command(flatten)]
         selection: Selection,
-        /// Also replay all entries, and fail if the archive has a gap or has lost its last entries
+        /// Also replay all entries, and compare the result with what the members recorded
         #[arg(long)]
         replay: bool,
         /// Fail if the archive was last current longer ago; idle members confirm it every 5m
@@ -90,60 +88,11 @@ pub(crate) fn run(command: Archive, format: Format) -> Result<(), Failure> {
         Archive::Export { selection, file, revision, time } => {
             let target = revision.map(Target::Revision).or(time.map(Target::Time));
             let reader = Reader::for_restore(&selection.url, selection.generation)?;
-            export(reader, target.unwrap_or(Target::Latest), &file)
+            export::export(reader, target.unwrap_or(Target::Latest), &file)
         }
         Archive::Prune { selection, retention, yes } => {
             prune(Reader::open(&selection)?, retention, yes)
         }
-    }
-}
-
-fn export(mut reader: Reader, target: Target, file: &Path) -> Result<(), Failure> {
-    // A path that cannot be written should fail before a long replay.
-    if file.exists() && !file.is_file() {
-        return Err(failed(format!("{} exists, but is not a regular file", file.display())));
-    }
-    drop(PartialFile::create(file)?);
-    let catalog = reader.catalog()?;
-    let mut restorer = Restorer::new(catalog.clone(), &mut reader);
-    // This may load other states, which should not be in memory along with the restored one.
-    let has_forks =
-        !matches!(target, Target::Revision(_)) && !restorer.forks().map_err(failed)?.is_empty();
-    let restored = restorer.restore(target).map_err(failed)?;
-    if has_forks {
-        to_stderr!(
-            "Warning: the archive holds several histories, and this is the one that was written \
-             last; see `archive list`, and choose another with --generation"
-        );
-    }
-    for warning in &restored.warnings {
-        to_stderr!("Warning: {warning}");
-    }
-    if let Some(disagreement) = restored.disagreement {
-        to_stderr!("Warning: {disagreement}");
-    }
-    let (keys, revision) = (restored.store.keys(), restored.mark.revision);
-    let (time, id) = (timestamp(restored.mark), restored.generation);
-    to_stderr!("Saving {keys} keys at revision {revision}, as of {time}, from generation {id}");
-    offline::save_store(&restored.store, file)?;
-    let mut ends = catalog.generations().iter().filter_map(Generation::range);
-    let is_latest = match target {
-        Target::Latest => true,
-        Target::Time(_) => ends.all(|(_, end)| end.id.index <= restored.mark.id.index),
-        Target::Revision(_) => false,
-    };
-    if is_latest {
-        warn_if_outdated(reader, &catalog, revision);
-    }
-    Ok(())
-}
-
-/// A restore never needs a report, so a failure to read one neither delays nor fails it.
-fn warn_if_outdated(mut reader: Reader, catalog: &Catalog, revision: i64) {
-    reader.stop_retrying();
-    let reports = Reports::read(catalog, &mut reader);
-    if let Ok(Some(loss)) = verify::find_loss(&mut reader, catalog, &reports) {
-        to_stderr!("Warning: revision {revision} is not the cluster's latest state; {loss}");
     }
 }
 

@@ -1,10 +1,10 @@
-//! `archive verify`: checks every object, and reports the gaps and the age of the archive.
+//! `archive verify`: checks every object, and fails if anything is known to be lost or forked.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use quorate_client::failure::Failure;
-use quorate_common::{clock, go, to_stderr};
+use quorate_common::{clock, go};
 use quorate_core::archive::{Catalog, Defect, Flaw, Generation, Report, Reports, Restorer, Source};
 
 use super::list::{print_fork, print_gap};
@@ -21,13 +21,7 @@ pub(crate) fn verify(
     // The age is that of the listing, however long the other checks take.
     let reports = Reports::read(&catalog, &mut reader);
     let age = reports.age(&catalog, clock::now().unsigned_abs());
-    for name in &reports.unreadable {
-        to_stderr!("Warning: cannot read the member's report {name}");
-    }
     let loss = find_loss(&mut reader, &catalog, &reports)?;
-    if let Some(loss) = loss.as_ref().filter(|_| !replays) {
-        to_stderr!("Warning: {loss}");
-    }
     let (objects, defects) = check_objects(&mut reader, &catalog, replays)?;
     let (generations, gaps) = (catalog.generations(), catalog.entry_gaps());
     defects.iter().try_for_each(print_line)?;
@@ -44,26 +38,31 @@ pub(crate) fn verify(
     if generations.iter().all(|generation| generation.range().is_none()) {
         return Err(failed("nothing can be restored, because no base snapshot is complete"));
     }
-    if replays && !gaps.is_empty() {
-        return Err(failed(format!("gaps in the archive: {}", gaps.len())));
+    if !forks.is_empty() {
+        return Err(failed(
+            "the archive has a fork; give each cluster its own --backup-url, or remove the \
+             generations of the history that you no longer need with `archive prune --generation`",
+        ));
     }
-    if let Some(loss) = loss.as_ref().filter(|_| replays) {
+    if !gaps.is_empty() {
+        return Err(failed(format!(
+            "gaps in the archive: {}; to accept the loss, remove the generations before them with \
+             `archive prune --generation`, or wait until those expire",
+            gaps.len()
+        )));
+    }
+    if let Some(loss) = loss {
         return Err(failed(loss));
     }
-    check_age(age, max_age)?;
-    let counts = format!("generations: {}, objects: {objects}", generations.len());
-    if !forks.is_empty() {
-        print_line(format!(
-            "No object is corrupted, but the archive has a fork ({counts}). Give each cluster its \
-             own --backup-url, and export with --generation"
-        ))
-    } else if loss.is_some() {
-        print_line(format!("No object is corrupted, but the last entries are missing ({counts})"))
-    } else if !gaps.is_empty() {
-        print_line(format!("No object is corrupted, but the archive has a gap ({counts})"))
-    } else {
-        print_line(format!("The archive is intact ({counts})"))
+    if let Some(name) = reports.unreadable.first() {
+        return Err(failed(format!(
+            "cannot read the member's report {name}, so the loss of the last entries would go \
+             unnoticed; check its permissions, or delete it if it is corrupted"
+        )));
     }
+    check_age(age, max_age)?;
+    let generations = generations.len();
+    print_line(format!("The archive is intact (generations: {generations}, objects: {objects})"))
 }
 
 /// Describes the loss of the archive's last entries, if a member's report proves it.
