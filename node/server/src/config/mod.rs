@@ -96,7 +96,7 @@ Setting both is an error. Unlisted etcd flags are accepted and logged as having 
 #[command(next_help_heading = "Member")]
 struct Flags {
     /// YAML configuration file; if set, environment variables and other flags are ignored, except
-    /// --migrate-from-etcd, --migrate-dry-run, --help and --version
+    /// the --migrate-* flags, --help and --version
     #[arg(long, value_name = "FILE", help_heading = NO_HEADING)]
     config_file: Option<PathBuf>,
     /// Print the version and exit
