@@ -282,9 +282,7 @@ impl Archiver {
             self.applied = store.applied();
             self.skip_changes(now);
         }
-        if let Some(notice) =
-            self.writers.last().and_then(|it| it.obstacle(store, &self.config, now))
-        {
+        if let Some(notice) = self.obstacle(store, now) {
             self.writers.pop();
             self.needs_probe = matches!(notice, Notice::Stalled(_));
             self.restart.fail(self.config.stall_timeout, now);
@@ -298,6 +296,17 @@ impl Archiver {
             self.counts.generations += 1;
             self.notices.push_back(Notice::Started(id, store.revision()));
         }
+    }
+
+    /// Returns the reason to abandon the incomplete base, if there is one.
+    fn obstacle(&self, store: &Store, now: Now) -> Option<Notice> {
+        let (writer, earlier) = self.writers.split_last()?;
+        // The only generation that takes entries waits out an outage, or they would be a gap.
+        let is_needed = writer.is_open && earlier.iter().all(|it| !it.is_open);
+        if writer.has_stalled(&self.config, now) && !is_needed {
+            return Some(Notice::Stalled(writer.id));
+        }
+        writer.obstacle(store, &self.config)
     }
 
     /// Drops the finished generations in order, and counts the revisions between them.

@@ -215,12 +215,16 @@ impl Writer {
         !self.is_open || is_long || is_old || is_ahead || self.segment_count >= MAX_SEGMENTS
     }
 
-    /// Returns the reason to abandon the base, if there is one.
-    pub(crate) fn obstacle(&self, store: &Store, config: &Config, now: Now) -> Option<Notice> {
+    /// Whether a part of the base has waited too long for its upload.
+    pub(crate) fn has_stalled(&self, config: &Config, now: Now) -> bool {
+        let is_late = |base: &Base| now.monotonic >= base.part.opened + config.stall_timeout;
+        !self.is_delayed && self.base.as_ref().is_some_and(is_late)
+    }
+
+    /// Returns why the store keeps the base from completing, if it does.
+    pub(crate) fn obstacle(&self, store: &Store, config: &Config) -> Option<Notice> {
         let base = self.base.as_ref()?;
-        if !self.is_delayed && now.monotonic >= base.part.opened + config.stall_timeout {
-            Some(Notice::Stalled(self.id))
-        } else if !base.capture.as_ref()?.is_of(store) {
+        if !base.capture.as_ref()?.is_of(store) {
             Some(Notice::Replaced(self.id))
         } else {
             // A store that was nearly full from the start still needs a backup.

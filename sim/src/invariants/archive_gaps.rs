@@ -228,7 +228,8 @@ impl Process {
         self.backlog.remove_newest_generation()
     }
 
-    /// A base has stalled only if a disturbed upload made no progress for the whole timeout.
+    /// A base has stalled only if a disturbed upload made no progress for the whole timeout. Even
+    /// then, it stays if no other generation takes the entries.
     fn check_stall(&self, generation: &Generation, now: Micros) -> RuleResult {
         // An acknowledgment of this poll can follow the decision.
         let last_progress = if generation.last_progress == now {
@@ -241,6 +242,11 @@ impl Process {
         }
         if self.causes.bases_disturbed < last_progress {
             return Err("none of its uploads was slow or failed".to_owned());
+        }
+        let closers = [self.causes.snapshot_installed, self.causes.spool_disturbed];
+        let may_be_closed = closers.iter().any(|cause| existed_since(*cause, generation.started));
+        if generation.is_open() && !may_be_closed && !self.backlog.has_open_generation() {
+            return Err("no other generation takes its entries".to_owned());
         }
         Ok(())
     }

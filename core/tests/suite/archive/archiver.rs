@@ -21,14 +21,29 @@ fn an_idle_member_uploads_nothing_after_its_base() {
 }
 
 #[test]
-fn an_outage_pins_history_for_a_minute_and_starts_no_further_generation() {
-    let bucket = &mut Bucket { is_down: true, ..Bucket::default() };
-    let mut member = Member::new(bucket, tiny_objects());
+fn a_stalled_base_is_abandoned_after_a_minute_if_the_earlier_generation_continues() {
+    let (bucket, mut config) = (&mut Bucket::default(), tiny_objects());
+    config.retention = Duration::from_secs(600);
+    let mut member = Member::new(bucket, config);
+    member.write(bucket, "a");
+    bucket.is_down = true;
+    while member.store.readers() == 0 {
+        assert!(bucket.seconds < HOUR, "no second generation has begun");
+        member.wait(bucket, 1);
+    }
     member.wait(bucket, 59);
     assert_eq!(member.store.readers(), 1);
     member.wait(bucket, 1);
     assert_eq!(member.store.readers(), 0);
-    member.wait(bucket, HOUR - 60);
+    member.wait(bucket, HOUR);
+    assert_eq!(member.archiver.status(bucket.now()).generations, 2);
+}
+
+#[test]
+fn a_first_base_waits_out_an_outage() {
+    let bucket = &mut Bucket { is_down: true, ..Bucket::default() };
+    let mut member = Member::new(bucket, tiny_objects());
+    member.wait(bucket, HOUR);
     let status = member.archiver.status(bucket.now());
     assert_eq!((status.generations, status.unarchived_age.as_secs()), (1, HOUR));
     assert!(status.failures < HOUR / 3, "{status:?}");

@@ -138,6 +138,20 @@ fn a_clock_that_is_set_back_during_a_gap_makes_no_fork() {
 }
 
 #[test]
+fn a_base_that_arrives_after_the_clock_was_set_back_makes_no_fork() {
+    let bucket = &mut Bucket { ahead: (100, 0), ..Bucket::default() };
+    let mut member = Member::new(bucket, config());
+    member.write(bucket, "a");
+    let base = bucket.list("/base/").remove(0).name;
+    bucket.is_down = true;
+    member.write(bucket, "bcd");
+    (bucket.is_down, bucket.ahead) = (false, (0, 0));
+    member.restart(bucket, config());
+    bucket.objects.get_mut(&base).unwrap().1 = (bucket.seconds + 1) * 1000;
+    assert_eq!(bucket.revision(Target::Latest), Ok(5));
+}
+
+#[test]
 fn a_majority_that_restarted_after_the_time_causes_only_a_warning() {
     let (bucket, mut store) = (&mut Bucket::default(), Store::new());
     store.replay(&entry(1, Some(configuration(&[1, 2, 3]))));

@@ -42,6 +42,10 @@ pub(crate) struct Generation {
 }
 
 impl Generation {
+    pub(crate) fn is_open(&self) -> bool {
+        self.last_revision.is_none()
+    }
+
     fn ends_before(&self, revision: i64) -> bool {
         self.last_revision.is_some_and(|last| last < revision)
     }
@@ -138,6 +142,10 @@ impl Backlog {
         generation.base_index.is_some()
             && generation.last_revision.is_some()
             && self.first_missing_entry(generation).is_none()
+    }
+
+    pub(crate) fn has_open_generation(&self) -> bool {
+        self.generations.iter().any(Generation::is_open)
     }
 
     pub(crate) fn generation_count(&self) -> usize {

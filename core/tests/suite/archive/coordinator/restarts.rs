@@ -65,6 +65,18 @@ fn the_backlog_survives_restarts_that_find_the_destination_down() {
 }
 
 #[test]
+fn a_process_that_starts_during_a_long_outage_keeps_its_entries() {
+    let mut machine = stopped_during_outage(30);
+    machine.bucket.is_down = true;
+    machine.crash();
+    machine.write(200, 1000);
+    machine.bucket.is_down = false;
+    machine.seconds_until_archived();
+    assert_eq!(machine.bucket.revision(Target::Revision(40)), Ok(40));
+    assert_eq!(skipped(machine), 0);
+}
+
+#[test]
 fn a_backend_write_waits_for_the_usual_upload_and_saves_nothing() {
     let mut machine = scaled();
     machine.write(1, 10);
