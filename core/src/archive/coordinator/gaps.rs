@@ -62,13 +62,9 @@ impl Gaps {
         for (id, base) in core::mem::take(&mut cx.archiver.retention.found) {
             let is_usable = |id| cx.archiver.record.usable().any(|(usable, _)| usable == id);
             let previous = last_complete_before(id, cx);
-            // A restart can begin at an earlier entry. That generation's joint covers this one's.
-            let later = cx.archiver.record.generations().iter().skip_while(|it| it.id != id);
-            let is_known = cx.state.joints.iter().any(|joint| {
-                joint.base_index <= base.id.index.0
-                    && later.clone().any(|it| it.id.0 == joint.generation)
-            });
-            if !is_known && previous.is_some_and(|it| is_usable(it) && !cx.is_writing(it)) {
+            if !is_covered_by_later_joints(id, base, cx)
+                && previous.is_some_and(|it| is_usable(it) && !cx.is_writing(it))
+            {
                 let joint = new_joint(id, base, previous);
                 // This generation is closed, and may end before a later base.
                 for later in cx.state.joints.iter_mut().filter(|it| is_preceded_by(it, &joint)) {
@@ -165,6 +161,18 @@ fn last_complete_before(id: GenerationId, cx: &Context) -> Option<GenerationId> 
     let recorded = cx.archiver.record.generations();
     let earlier = &recorded[..recorded.iter().position(|it| it.id == id)?];
     earlier.iter().rfind(|it| it.completed.is_some()).map(|it| it.id)
+}
+
+/// Whether the joints of later generations already show any gap before this one.
+fn is_covered_by_later_joints(id: GenerationId, base: Mark, cx: &Context) -> bool {
+    let later = cx.archiver.record.generations().iter().skip_while(|it| it.id != id);
+    let is_later = |joint: &&Joint| later.clone().any(|it| it.id.0 == joint.generation);
+    let joints = Vec::from_iter(cx.state.joints.iter().filter(is_later));
+    // A restart can begin at an earlier entry.
+    let has_earlier_base = joints.iter().any(|joint| joint.base_index <= base.id.index.0);
+    // Retention may since have removed the entries that led to them.
+    let are_judged = !joints.is_empty() && joints.iter().all(|joint| joint.skipped.is_some());
+    has_earlier_base || are_judged
 }
 
 fn new_joint(id: GenerationId, base: Mark, previous: Option<GenerationId>) -> Joint {
