@@ -37,7 +37,7 @@ pub enum DirectoryState {
     #[default]
     Present,
     /// It is the sole voter, so its process may have the last copy of the data. The driver keeps
-    /// it running, and stops writing the backend, because a failed write would end the process.
+    /// it running even if a write fails, and stops writing the backend.
     LastCopy,
     /// The driver must exit.
     Lost,

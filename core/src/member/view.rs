@@ -16,6 +16,8 @@ pub struct View {
     pub role: RoleKind,
     /// The leader of the term, if known.
     pub leader: Option<NodeId>,
+    /// Whether its configuration has no other voter, whatever its role.
+    pub is_only_voter: bool,
     /// Whether this leader is the only voter and has committed an entry of its term. No entry after
     /// `commit` can then be committed elsewhere.
     pub is_sole_voter: bool,
@@ -50,6 +52,7 @@ impl View {
             vote: node.voted_for(),
             role: node.role(),
             leader: node.leader_id(),
+            is_only_voter: node.is_only_voter(),
             is_sole_voter: node.can_read_locally(),
             is_stalled: node.is_stalled(),
             is_under_repair: node.lacks_acknowledged_entries(),

@@ -387,6 +387,7 @@ fn a_caught_up_sole_voter_reads_without_read_index() {
         vote: None,
         role: RoleKind::Leader,
         leader: Some(NodeId(1)),
+        is_only_voter: true,
         is_sole_voter: true,
         is_stalled: false,
         is_under_repair: false,

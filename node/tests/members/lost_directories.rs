@@ -50,3 +50,41 @@ async fn any_other_member_exits_and_returns_with_its_directory() {
     members[2].run();
     assert_equal(&members).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg(target_os = "linux")]
+async fn a_sole_voter_outlives_the_writes_that_fail_before_it_notices() {
+    let mut member = Server::single().with("--value-cache-bytes=1000000");
+    member.run();
+    let (client, value) = (member.client().await, "x".repeat(1 << 20));
+    // This fills several WAL segments, and a table that no client reads.
+    let mut acknowledged = 0;
+    for _ in 0..40 {
+        put_with_retry(&client, &format!("key{acknowledged}"), &value).await;
+        acknowledged += 1;
+    }
+    wait("an open table", || has_open_table(&member).then_some(()));
+    fs::remove_dir_all(&member.data).unwrap();
+    while client.put(&format!("key{acknowledged}"), &value).await.is_ok() {
+        acknowledged += 1;
+    }
+    wait("the error", || member.log().contains("was deleted or moved").then_some(()));
+
+    let backup = member.data.with_file_name("backup.db");
+    crate::ctl_revert::ctl(&member, &format!("snapshot save {}", backup.display()));
+    assert!(member.stop("TERM").success(), "{}", member.log());
+    restore(&member, &backup, &[]);
+    member.run();
+    let client = member.client().await;
+    for number in 0..acknowledged {
+        assert!(client.get(&format!("key{number}")).await.unwrap() == Some(value.clone()));
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn has_open_table(member: &Server) -> bool {
+    let files =
+        fs::read_dir(format!("/proc/{}/fd", member.pid().as_raw_nonzero())).unwrap().flatten();
+    let mut paths = files.filter_map(|file| fs::read_link(file.path()).ok());
+    paths.any(|path| path.parent().is_some_and(|parent| parent.ends_with("1/tables")))
+}

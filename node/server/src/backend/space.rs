@@ -254,8 +254,8 @@ impl Space {
     }
 
     /// Waits for a running merge, and rejects later ones.
-    pub(crate) fn close(&self) {
-        self.tables.close();
+    pub(crate) fn close(&self, reason: &str) {
+        self.tables.close(reason);
     }
 
     /// Whether clients should go to other members for now.

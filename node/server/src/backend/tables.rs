@@ -18,6 +18,7 @@
 //! Invariant: an open database is read only with `get` and `range`, which use the latest version.
 //! `iter`, `len` and fjall's snapshots may need a released one, so `clippy.toml` forbids them.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,7 +26,7 @@ use std::thread::sleep;
 
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Keyspace, SeqNo};
-use lsm_tree::{AnyTree, Table};
+use lsm_tree::{AnyTree, Table, TableId};
 use quorate_common::clock::TICK;
 use quorate_core::maintenance::EarlyMerge;
 use quorate_core::router::DiskSpace;
@@ -151,9 +152,20 @@ impl Tables {
 
     /// Waits for a running merge, and rejects later ones. A merge needs fjall's worker and the data
     /// directory lock.
-    pub(crate) fn close(&self) {
-        *self.closed.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some("the member is shutting down".to_owned());
+    pub(crate) fn close(&self, reason: &str) {
+        *self.closed.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason.to_owned());
+    }
+
+    /// Opens the tables that are not among the `opened` ones, and updates that set. fjall would open
+    /// each at its first read, which is too late for a backup after the directory was deleted.
+    pub(crate) fn open_new(&self, opened: &mut BTreeSet<TableId>) {
+        let earlier = std::mem::take(opened);
+        for table in self.rows.tree.current_version().iter_tables() {
+            // A client's read or a merge reports any error.
+            if earlier.contains(&table.id()) || matches!(table.iter().next(), Some(Ok(_))) {
+                opened.insert(table.id());
+            }
+        }
     }
 
     /// Frees the files and memory that only old versions refer to. Reads in progress keep what they

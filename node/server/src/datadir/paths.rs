@@ -4,11 +4,15 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
+use std::time::Duration;
 
 use quorate_core::member::PathCheck;
 
 use super::DataDir;
 use crate::error::Error;
+
+/// The time between two checks.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A directory that the member cannot do without.
 pub(crate) struct OpenDirectory {

@@ -111,7 +111,12 @@ pub(crate) struct Checkpoints {
 
 impl Checkpoints {
     /// Runs `persist`, which makes the entries up to `applied` durable in the backend.
-    pub(crate) fn save(&mut self, id: NodeId, applied: Index, persist: impl FnOnce()) {
+    pub(crate) fn save<E>(
+        &mut self,
+        id: NodeId,
+        applied: Index,
+        persist: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
         if applied.0.saturating_sub(self.reported.0) <= self.interval {
             return persist();
         }
@@ -122,8 +127,9 @@ impl Checkpoints {
             "local-member-snapshot-count" = self.interval,
             "triggering snapshot"
         );
-        persist();
+        persist()?;
         info!("snapshot-index" = applied.0, "saved snapshot to disk");
         self.reported = applied;
+        Ok(())
     }
 }

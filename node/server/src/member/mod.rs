@@ -21,7 +21,7 @@ pub(crate) mod threads;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
@@ -55,6 +55,7 @@ use crate::backend::space::{PAUSED, Space};
 use crate::config::membership::MembershipRules;
 use crate::config::{self, CorruptionCheckConfig};
 use crate::datadir::identity::DirectoryIdentity;
+use crate::datadir::paths::CHECK_INTERVAL;
 use crate::datadir::{rejection, running};
 use crate::diagnostics::requests::LogRequests;
 use crate::diagnostics::slow::SlowLog;
@@ -243,6 +244,20 @@ impl Member {
     /// Returns the error of a sole voter whose directory was deleted or moved.
     pub(crate) fn lost_directory(&self) -> Option<&'static str> {
         self.is_last_copy.load(Ordering::Relaxed).then_some(Unavailable::DirectoryLost.status().1)
+    }
+
+    /// Whether the member keeps running although a write has failed, because its process has the
+    /// last copy of the data. The write can fail before a check has noticed the lost directory, or
+    /// while `rm -r` is still running, so a sole voter waits for the next two checks.
+    pub(crate) fn outlives_failed_write(&self) -> bool {
+        let deadline = Instant::now() + 2 * CHECK_INTERVAL;
+        while self.lost_directory().is_none() {
+            if !self.status.view().is_only_voter || Instant::now() >= deadline {
+                return false;
+            }
+            std::thread::sleep(TICK);
+        }
+        true
     }
 
     /// Waits asynchronously for a long write to the store to finish. The single thread that serves

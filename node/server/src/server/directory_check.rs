@@ -2,24 +2,21 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use quorate_core::member::DirectoryState;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::datadir::paths::OpenDirectory;
+use crate::datadir::paths::{CHECK_INTERVAL, OpenDirectory};
 use crate::error::ErrorKind;
 use crate::member::Member;
 use crate::supervisor::fail;
-
-const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until a directory is lost, or the runtime shuts down.
 pub(crate) async fn check_directories(member: Arc<Member>, directories: Vec<OpenDirectory>) {
     let directories: Vec<_> = directories.into_iter().map(Arc::new).collect();
     loop {
-        sleep(INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
         for directory in &directories {
             let checked = Arc::clone(directory);
             let Ok(check) = spawn_blocking(move || checked.check()).await else { return };

@@ -216,7 +216,7 @@ fn serve(
     });
     supervisor.result()?;
     cleanup.check();
-    member.space.close();
+    member.space.close("the member is shutting down");
     drop(threads);
     supervisor.join();
     tracing::info!("stopped");

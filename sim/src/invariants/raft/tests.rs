@@ -82,6 +82,7 @@ fn view(term: u64, role: RoleKind, commit: u64) -> View {
         vote: None,
         role,
         leader: None,
+        is_only_voter: false,
         is_sole_voter: false,
         is_stalled: false,
         is_under_repair: false,

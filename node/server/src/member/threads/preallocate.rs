@@ -68,6 +68,7 @@ fn execute(disk: &mut Disk, job: Preallocation, member: &Member) -> Preallocated
                 tracing::warn!("{error}; continuing with the current WAL segment");
                 return job.failed();
             }
+            Err(_) if member.outlives_failed_write() => return job.failed(),
             Err(error) => {
                 fail_with(ErrorKind::Storage.with(format!("{error}; exiting")).caused_by(error))
             }

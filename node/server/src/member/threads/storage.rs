@@ -4,7 +4,8 @@
 //! disk, the write blocks forever without an error. The monitor detects that and stops the member.
 //! It also frees what the worker has replaced (`backend/tables.rs`).
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use quorate_core::types::{Index, LogId};
 use super::apply::Work;
 use super::reclaim::Reclaimer;
 use crate::backend::error::fail_write;
-use crate::backend::{History, Storage, Tables};
+use crate::backend::{History, Storage, StorageError, Tables};
 use crate::member::Member;
 use crate::member::etcd_log::Checkpoints;
 use crate::member::queues::inbox::Inbox;
@@ -67,12 +68,22 @@ impl StorageThread {
     /// Runs until the apply thread exits.
     pub(crate) fn run(mut self) {
         let _monitor = self.monitor();
+        if let Err(error) = self.run_tasks() {
+            if !self.member.outlives_failed_write() {
+                fail_write(&self.storage.path, &error);
+            }
+            // The database must stay open for the last backup.
+            self.tasks.iter().for_each(drop);
+        }
+    }
+
+    fn run_tasks(&mut self) -> Result<(), StorageError> {
         let mut reclaimer = Reclaimer::start(&self.member).unwrap_or_else(|error| fail_with(error));
-        self.sync_recovered();
+        self.sync_recovered()?;
         if self.storage.replayed_bytes() >= REPLAYED_BYTES
             && self.member.space.free_on_disk() >= MIN_FREE_BYTES
         {
-            self.flush();
+            self.flush()?;
         }
         self.request_eviction();
         while let Ok(task) = self.tasks.recv() {
@@ -85,47 +96,47 @@ impl StorageThread {
                     if backup
                         .is_some_and(|it| !it.wait_for_entries(batch.applied.index, is_awaited))
                     {
-                        return;
+                        break;
                     }
                     let removed = batch.removed;
-                    self.write(batch);
+                    self.write(batch)?;
                     reclaimer.notify(removed);
                 }
-                Task::Refill { snapshot, history } => self.refill(snapshot, history),
+                Task::Refill { snapshot, history } => self.refill(snapshot, history)?,
             }
         }
+        Ok(())
     }
 
     /// Makes an earlier process's writes durable, before the WAL is truncated or a physical
     /// compaction responds.
-    fn sync_recovered(&self) {
-        let renewed = self.storage.rewrite_journal();
-        renewed.unwrap_or_else(|error| fail_write(&self.storage.path, &error));
+    fn sync_recovered(&self) -> Result<(), StorageError> {
+        self.storage.rewrite_journal()?;
         self.member.inbox.push(Input::Stored(self.loaded));
         self.member.update_held(|held| held.synced(self.removed_at_startup));
+        Ok(())
     }
 
-    fn write(&mut self, batch: Batch) {
+    fn write(&mut self, batch: Batch) -> Result<(), StorageError> {
         let Batch { rows, applied, revision, removed, large } = batch;
         self.unflushed += rows.len();
         let begin = Instant::now();
-        let storage = &self.storage;
-        let written = storage.write_batch(rows, large);
-        written.unwrap_or_else(|error| fail_write(&storage.path, &error));
+        self.storage.write_batch(rows, large)?;
         self.member.metrics.disk.store_writes.observe(begin.elapsed().as_secs_f64());
         self.mark_written(revision);
-        self.sync(applied, removed);
+        self.sync(applied, removed)?;
         // A memtable row has 200 bytes of overhead, and keeps alive a value that the store has
         // evicted.
         let max_rows = self.member.store().batch_rows();
         if self.unflushed >= max_rows {
-            self.flush();
+            self.flush()?;
         }
+        Ok(())
     }
 
-    fn flush(&mut self) {
+    fn flush(&mut self) -> Result<(), StorageError> {
         self.unflushed = 0;
-        self.storage.flush().unwrap_or_else(|error| fail_write(&self.storage.path, &error));
+        self.storage.flush()
     }
 
     /// Records that the backend has all rows up to `revision`.
@@ -141,28 +152,28 @@ impl StorageThread {
         }
     }
 
-    fn refill(&mut self, snapshot: LogId, history: Arc<History>) {
+    fn refill(&mut self, snapshot: LogId, history: Arc<History>) -> Result<(), StorageError> {
         let begin = Instant::now();
         let file = self.snap.join(file_name(snapshot));
-        let refilled = self.storage.refill(self.member.identity.cluster, &file);
-        refilled.unwrap_or_else(|error| fail_write(&self.storage.path, &error));
+        self.storage.refill(self.member.identity.cluster, &file)?;
         history.move_to(&self.storage.path, self.storage.rows.clone());
         self.history = history;
         self.request_eviction();
         self.member.metrics.server.installing.set(0);
         tracing::info!(%snapshot, seconds = begin.elapsed().as_secs_f32(), "stored a snapshot");
         self.member.inbox.push(Input::Installed(snapshot));
+        Ok(())
     }
 
-    fn sync(&mut self, applied: LogId, removed: Option<i64>) {
+    fn sync(&mut self, applied: LogId, removed: Option<i64>) -> Result<(), StorageError> {
         let begin = Instant::now();
-        self.checkpoints.save(self.member.identity.member, applied.index, || {
-            self.storage.sync().unwrap_or_else(|error| fail_write(&self.storage.path, &error));
-        });
+        self.checkpoints
+            .save(self.member.identity.member, applied.index, || self.storage.sync())?;
         self.member.metrics.disk.store_syncs.observe(begin.elapsed().as_secs_f64());
         self.member.inbox.push(Input::Stored(applied.index));
         self.member.update_held(|held| held.synced(removed));
         self.member.space.refresh_tables(|| self.member.store());
+        Ok(())
     }
 
     /// Starts the monitor thread, which runs until the returned sender is dropped.
@@ -171,13 +182,23 @@ impl StorageThread {
         let (path, database) = (self.storage.path.clone(), self.storage.database.clone());
         let (tables, member) = (self.storage.tables(), Arc::clone(&self.member));
         let thread = spawn("engine", move || {
+            let mut opened = BTreeSet::new();
             while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if member.lost_directory().is_some() {
-                    return;
+                    break;
                 }
-                check_engine(&path, &database, &tables);
+                tables.open_new(&mut opened);
+                if let Err(error) = check_engine(&database, &tables) {
+                    if member.outlives_failed_write() {
+                        break;
+                    }
+                    fail_write(&path, &error);
+                }
                 // Another process may have used or freed disk space.
                 member.space.refresh_tables(|| member.store());
+            }
+            if let Some(reason) = member.lost_directory() {
+                member.space.close(reason);
             }
         });
         thread.unwrap_or_else(|error| fail_with(error));
@@ -185,9 +206,7 @@ impl StorageThread {
     }
 }
 
-fn check_engine(path: &Path, database: &Database, tables: &Tables) {
-    if let Err(error) = database.persist(PersistMode::Buffer) {
-        fail_write(path, &error.into());
-    }
-    tables.release_old_versions().unwrap_or_else(|error| fail_write(path, &error));
+fn check_engine(database: &Database, tables: &Tables) -> Result<(), StorageError> {
+    database.persist(PersistMode::Buffer)?;
+    tables.release_old_versions()
 }

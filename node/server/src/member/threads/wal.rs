@@ -32,6 +32,9 @@ pub(crate) struct WalThread {
     pub writes: Arc<Inbox<Write>>,
     /// The member whose inbox gets the receipts.
     pub member: Arc<Member>,
+    /// Whether an operation has failed in a lost directory. Later ones are skipped, so that a login
+    /// for the last backup can still commit. The member acknowledges no other entry.
+    pub is_lost: bool,
 }
 
 impl WalThread {
@@ -79,8 +82,15 @@ impl WalThread {
 
     fn execute(&mut self, op: &FileOp) {
         supervisor::check();
+        if self.is_lost {
+            return;
+        }
         let begin = Instant::now();
         if let Err(error) = self.disk.execute(op) {
+            self.is_lost = self.member.outlives_failed_write();
+            if self.is_lost {
+                return;
+            }
             let message = format!("{error}; exiting because the WAL cannot be persisted");
             fail_with(ErrorKind::Storage.with(message).caused_by(error));
         }
