@@ -324,6 +324,11 @@ impl Admission {
         self.reject(Rejection { has_diverged: true, ..Rejection::new(peer, RejectReason::Copy) });
     }
 
+    /// Records that the member [exits](super::Separation::Exit) because of this `peer`.
+    pub fn on_separation(&mut self, peer: Identity) {
+        self.roster.separate_peer = Some(peer);
+    }
+
     fn screen(&self, from: &Introduction, processes: &mut PeerProcesses) -> Result<(), Deferral> {
         if from.member == self.identity.member {
             return if from.start == self.roster.own { Ok(()) } else { Err(Deferral::Duplicate) };

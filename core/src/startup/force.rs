@@ -4,6 +4,9 @@
 //!   ask the peers --> append "this is the only member" to the WAL --> cut-off markers
 //!                                                                 --> apply it to the backend
 //! ```
+//! A member serves [its own report](own_report) before it asks, and until it runs. So of two that are
+//! forced at the same time, at least one sees the other.
+//!
 //! The WAL entry is the commit point. Every startup completes the remaining steps for such an
 //! entry, with or without the flag.
 
@@ -30,11 +33,22 @@ pub(super) fn has_data(wal: &Recovered) -> bool {
     wal.base.index > Index(0) || wal.entries.len() > 1
 }
 
+/// Returns the report of a member that is about to be forced.
+pub(super) fn own_report(started: &Started) -> PeerReport {
+    let wal = &started.wal;
+    PeerReport {
+        identity: wal.identity,
+        process: started.roster.own.token,
+        leader: Some(wal.identity.member),
+        last: wal.entries.last().map_or(wal.base, Entry::id),
+        is_under_repair: false,
+    }
+}
+
 /// Rejects the flag if the peers' `reports` show that it would lose their writes, or split a cluster
 /// that can still make progress.
 pub(super) fn check_peers(started: &Started, reports: &[PeerReport]) -> Result<(), StartError> {
-    let (wal, own) = (&started.wal, started.wal.identity);
-    let last = wal.entries.last().map_or(wal.base, Entry::id);
+    let PeerReport { identity: own, last, .. } = own_report(started);
     let mut voters = Vec::from_iter(started.members.iter().filter(|member| !member.is_learner));
     let quorum = majority(voters.len());
     let mut running_voters = 0;
@@ -43,6 +57,11 @@ pub(super) fn check_peers(started: &Started, reports: &[PeerReport]) -> Result<(
         // A peer under repair cannot lead, so the operator cannot choose it instead.
         if report.identity.cluster != own.cluster || peer == own.member || report.is_under_repair {
             continue;
+        }
+        if report.leader == Some(peer) {
+            return Err(not_forced(&format!(
+                "member {peer} is the leader, or was also started with that flag"
+            )));
         }
         // A peer may not have noticed yet that this member's previous process has exited.
         if let Some(leader) = report.leader.filter(|leader| *leader != own.member) {
@@ -68,8 +87,8 @@ pub(super) fn check_peers(started: &Started, reports: &[PeerReport]) -> Result<(
 fn not_forced(evidence: &str) -> StartError {
     ErrorKind::NotForced.because(format!("--force-new-cluster is rejected: {evidence}")).with_remedy(
         "if the other members have a quorum, start this one without the flag. Otherwise stop all \
-         members, and force the one with the latest log. For a copy that must leave the running \
-         members alone, add --force-without-peer-check",
+         members, and force only the one with the latest log. For a copy that must leave the \
+         running members alone, add --force-without-peer-check",
     )
 }
 

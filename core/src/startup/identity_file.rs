@@ -7,6 +7,7 @@
 //!   member 8e9e.. 77b1.. 3 4d02.. founder joined
 //!   overruled 8e9e..                       a peer that objected while this member served
 //!   rejected 8e9e.. copy diverged          by which peer and why, if this directory is stale
+//!   separate 7c21.. 8e9e..                 the separate cluster of a listed peer, and that peer
 //!   checksum 1b2c3d4e
 //! ```
 //! It is replaced atomically, by syncing and renaming a temporary file. Lines that begin with an
@@ -22,8 +23,8 @@ use core::fmt::Write;
 use bytes::Bytes;
 
 use super::{Earlier, Incarnation, Known, RejectReason, Rejection, Roster, Start};
-use crate::types::NodeId;
-use crate::wal::{FileOp, ReadDisk};
+use crate::types::{ClusterId, NodeId};
+use crate::wal::{FileOp, Identity, ReadDisk};
 
 /// The name of the identity file.
 pub const FILE: &str = "identity";
@@ -80,6 +81,9 @@ impl Roster {
             let diverged = format_flag(has_diverged, DIVERGED);
             let _ = write!(text, "\nrejected {by} {}{diverged}", reason.name());
         }
+        if let Some(Identity { cluster, member }) = self.separate_peer {
+            let _ = write!(text, "\nseparate {cluster} {member}");
+        }
         let checksum = crc32c::crc32c(text.as_bytes());
         text + &format!("\nchecksum {checksum:x}\n")
     }
@@ -104,7 +108,7 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
         return None;
     }
     let (mut own, mut others, mut overruled) = (None, BTreeMap::new(), BTreeSet::new());
-    let (mut earlier, mut rejection) = (Earlier::default(), None);
+    let (mut earlier, mut rejection, mut separate_peer) = (Earlier::default(), None, None);
     for line in lines {
         let mut words = line.split(' ');
         match words.next()? {
@@ -128,11 +132,16 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
                 let has_diverged = words.any(|word| word == DIVERGED);
                 rejection = Some(Rejection { by, reason, has_diverged });
             }
+            "separate" => {
+                let cluster = ClusterId(parse_hex(words.next()?)?);
+                let member = NodeId(parse_hex(words.next()?)?);
+                separate_peer = Some(Identity { cluster, member });
+            }
             _ => {}
         }
     }
     let (own, joined) = own?;
-    Some(Roster { own, earlier, joined, others, overruled, rejection })
+    Some(Roster { own, earlier, joined, others, overruled, rejection, separate_peer })
 }
 
 fn parse_start<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Start> {

@@ -12,7 +12,7 @@ pub struct PeerReport {
     pub identity: Identity,
     /// The token of its [start](super::Start).
     pub process: u64,
-    /// The leader that it knows, which may be itself.
+    /// The leader that it knows. That is itself if it leads, or is about to lead without its peers.
     pub leader: Option<NodeId>,
     /// Its last log entry.
     pub last: LogId,
@@ -27,7 +27,7 @@ impl PeerReport {
         own.joined.then_some(Self {
             identity: Identity { cluster, member: own.member },
             process: own.start.token,
-            leader: view.leader,
+            leader: if view.is_only_voter { Some(own.member) } else { view.leader },
             last: view.last,
             is_under_repair: view.is_under_repair,
         })

@@ -92,9 +92,14 @@ pub enum Step {
         /// What is wrong with the backend, if that is the reason.
         corruption: Option<String>,
     },
-    /// Request a report from each of these members, briefly, and pass those that arrive to
+    /// Request a report from each of the `peers`, briefly, and pass those that arrive to
     /// [`Planner::peers_reported`].
-    AskPeers(Vec<Member>),
+    AskPeers {
+        /// The other members.
+        peers: Vec<Member>,
+        /// The report to serve from before the first request until the member runs.
+        own: PeerReport,
+    },
     /// The directory is ready. [`Admission`](super::Admission) decides when the member takes part.
     Start(Box<Started>),
 }
@@ -265,6 +270,12 @@ impl Planner {
         {
             return Err(StartError::rejected(wal.identity.member, rejection));
         }
+        if let Some(peer) = roster.separate_peer.take()
+            && self.options.names_peers
+            && !self.options.force_new_cluster
+        {
+            return Err(StartError::separate(peer));
+        }
         // A restored or migrated member has the data, so it cannot start an empty cluster.
         let bootstrap = if self.options.bootstrap_with_quorum || force::has_data(&wal) {
             Bootstrap::Quorum
@@ -383,7 +394,10 @@ impl Planner {
         if self.forces() && force::has_data(&state.wal) && !self.options.force_without_peer_check {
             let Some(reports) = &self.reports else {
                 let peers = state.members.iter().filter(|member| member.id != identity.member.0);
-                let ask = Step::AskPeers(peers.cloned().collect());
+                let ask = Step::AskPeers {
+                    peers: peers.cloned().collect(),
+                    own: force::own_report(&state),
+                };
                 return Ok((Phase::CheckMembers(state), Some(ask)));
             };
             force::check_peers(&state, reports)?;

@@ -9,7 +9,7 @@ use super::Rejection;
 use crate::api::etcdserverpb::Member;
 use crate::types::{LogId, NodeId};
 use crate::version::ReleaseTooOld;
-use crate::wal::Damage;
+use crate::wal::{Damage, Identity};
 
 /// Why a member does not start.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,6 +42,8 @@ pub enum ErrorKind {
     Version(ReleaseTooOld),
     /// A peer's state shows that `--force-new-cluster` would lose writes or split the cluster.
     NotForced,
+    /// The directory records that a peer in `--initial-cluster` serves a separate cluster.
+    Separate,
     /// The directory records that this member was rejected or removed.
     Rejected(NodeId, Rejection),
 }
@@ -78,6 +80,13 @@ impl StartError {
         let Rejection { by, reason, .. } = rejection;
         let cause = format!("member {by} rejected member {member}: {}", reason.name());
         ErrorKind::Rejected(member, rejection).because(cause)
+    }
+
+    pub(super) fn separate(Identity { cluster, member }: Identity) -> Self {
+        ErrorKind::Separate.because(format!(
+            "this member is a cluster of its own, but --initial-cluster lists other members, and \
+             an earlier start found that member {member} serves the separate cluster {cluster}"
+        ))
     }
 
     pub(super) fn with_remedy(self, remedy: &'static str) -> Self {

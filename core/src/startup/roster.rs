@@ -17,6 +17,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::{Incarnation, Start};
 use crate::types::NodeId;
+use crate::wal::Identity;
 
 /// The contents of a data directory's identity file.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
@@ -30,6 +31,8 @@ pub struct Roster {
     pub(super) overruled: BTreeSet<NodeId>,
     /// Set once a peer has shown that this directory is stale.
     pub(super) rejection: Option<Rejection>,
+    /// The member of a [separate cluster](super::separation) for which this one has exited.
+    pub(super) separate_peer: Option<Identity>,
 }
 
 /// The finding that a member must not take part with its data directory.
@@ -126,6 +129,7 @@ impl Roster {
             others: BTreeMap::new(),
             overruled: BTreeSet::new(),
             rejection: None,
+            separate_peer: None,
         }
     }
 

@@ -4,7 +4,8 @@
 //! from a package's defaults, stay separate clusters, although clients take them for one.
 //!
 //! The driver asks the listed peers before the member serves, and again while it is alone. A
-//! starting member sends no report, so a member that is already serving outlasts the other.
+//! starting member sends no report, so a member that is already serving outlasts the other. The
+//! exit is recorded until the flags list no peer. Otherwise the two would take turns at restarts.
 
 use super::members::unapplied;
 use super::{PeerReport, Started};
@@ -63,12 +64,14 @@ impl SeparationCheck {
         // of a cluster with this ID is left to the handshake, which knows which of the two is stale.
         let is_twin = report.identity == self.identity && report.process != self.process;
         let is_separate = report.identity.cluster != self.identity.cluster || is_twin;
-        if !is_separate || !self.applies(store) {
+        // Two members that were forced during a partition never dial each other.
+        let has_other_leader = report.leader.is_some_and(|leader| leader != self.identity.member);
+        if !self.applies(store) {
             None
         } else if self.may_exit(store) {
-            Some(Separation::Exit)
+            is_separate.then_some(Separation::Exit)
         } else {
-            Some(Separation::Mismatch)
+            (is_separate || has_other_leader).then_some(Separation::Mismatch)
         }
     }
 }

@@ -142,7 +142,7 @@ pub trait ReadDisk {
 }
 
 /// The owner of a WAL. Every segment records it, and every startup verifies it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct Identity {
     /// The cluster that the member belongs to.
     pub cluster: ClusterId,

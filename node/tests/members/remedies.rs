@@ -269,7 +269,7 @@ async fn a_directory_that_cannot_be_forced_is_restored() {
     members.iter_mut().for_each(Server::kill);
     let save = printed(&error, "quorate utl snapshot save --data-dir DIR").replace("DIR", "data");
     assert_eq!(shell(&chosen, &save).0, Some(0));
-    error_of(&chosen, "If it does not start, restore its FILE on all members");
+    error_of(&chosen, "Restore its FILE on all members");
     let backup = chosen.data.with_file_name("FILE");
     members.push(chosen.without("--force-new-cluster"));
     for member in &members {

@@ -156,6 +156,7 @@ async fn an_emptied_quorum_waits_for_the_member_that_has_the_data() {
     status.args(["ctl", "--endpoints", &members[0].client_url, "status"]);
     let (code, text) = run_to_exit(status);
     assert!(code != Some(0) && text.contains(waits), "{text}");
+    assert!(text.contains("m2 is unreachable") && !text.contains("m1 is unreachable"), "{text}");
     members[2].start();
     for member in &mut members[..2] {
         assert_eq!(member.wait_for_exit().code(), Some(1), "{}", member.log());
@@ -217,6 +218,43 @@ async fn the_latest_survivor_can_be_forced_while_an_outdated_one_runs() {
     forced.run();
     assert_eq!(forced.client().await.get("order").await.unwrap().as_deref(), Some("paid"));
     assert!(members[1].wait_for_exit().success(), "{}", members[1].log());
+    assert!(members[1].log().contains("first save them: `quorate utl snapshot save"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn at_most_one_of_the_members_that_are_forced_at_once_serves() {
+    let mut members = started(&[]);
+    members.iter_mut().for_each(Server::kill);
+    let mut members = Vec::from_iter(members.into_iter().map(|it| it.with("--force-new-cluster")));
+    members.iter_mut().for_each(Server::start);
+    let is_rejected = |member: &Server| member.log().contains("--force-new-cluster is rejected");
+    let is_forced = |member: &Server| member.log().contains("permanently removing");
+    wait("their decisions", || {
+        members.iter().all(|it| is_rejected(it) || is_forced(it)).then_some(())
+    });
+    assert!(members.iter().filter(|it| is_forced(it)).count() <= 1);
+}
+
+#[test]
+fn members_that_were_forced_in_turn_report_each_other() {
+    let mut members = started(&[]);
+    members.iter_mut().for_each(Server::kill);
+    members.pop();
+    let mut members = Vec::from_iter(members.into_iter().map(|it| it.with("--force-new-cluster")));
+    for member in &mut members {
+        member.run();
+        member.kill();
+    }
+    start_all(&mut members);
+    wait_for_mismatch(&members[0]);
+}
+
+fn wait_for_mismatch(member: &Server) {
+    wait("the mismatch", || {
+        let mut status = quorate();
+        status.args(["ctl", "--endpoints", &member.client_url, "status"]);
+        run_to_exit(status).1.contains("lists a member of a separate cluster").then_some(())
+    });
 }
 
 /// Configures two members, and returns them with flags that list only themselves, and the flag that
@@ -245,6 +283,12 @@ fn a_member_that_has_always_been_alone_exits_beside_a_listed_cluster() {
     assert!(code == Some(1) && error.contains("serves the separate cluster"), "{error}");
     assert!(error.contains("First save this member's data: `quorate utl snapshot save"), "{error}");
     assert_eq!(first.get("/health").0, 200);
+    // Otherwise the two would take turns, each with its own data.
+    first.kill();
+    let (code, error) = second.run_expecting_failure();
+    assert!(code == Some(1) && error.contains("an earlier start found"), "{error}");
+    assert!(error.contains("First save this member's data"), "{error}");
+    first.run();
 
     let alone = format!("--initial-cluster=m1={}", second.peer_url);
     let mut second = second.with_instead(&alone);
@@ -265,10 +309,6 @@ async fn a_shrunk_member_only_reports_a_separate_cluster_at_a_former_peer() {
     other.run();
     members[0].stop("TERM");
     members[0].run();
-    wait("the mismatch", || {
-        let mut status = quorate();
-        status.args(["ctl", "--endpoints", &members[0].client_url, "status"]);
-        run_to_exit(status).1.contains("lists a member of a separate cluster").then_some(())
-    });
+    wait_for_mismatch(&members[0]);
     put_with_retry(&members[0].client().await, "later", "value").await;
 }

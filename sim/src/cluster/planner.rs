@@ -77,7 +77,9 @@ pub(crate) fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member:
                     }
                     Ok(Step::FindCluster { .. }) if search(cluster, member, identity) => {}
                     Ok(Step::FindCluster { .. }) => return Ok(()),
-                    Ok(Step::AskPeers(_)) => unreachable!("only startup plans force a new cluster"),
+                    Ok(Step::AskPeers { .. }) => {
+                        unreachable!("only startup plans force a new cluster")
+                    }
                     Ok(Step::Start(started)) => {
                         return finish_startup(cluster, hooks, member, started);
                     }

@@ -106,7 +106,7 @@ impl Startup {
                     }));
                     planner.cluster_found(IDENTITY, running_cluster());
                 }
-                Ok(Step::AskPeers(_)) => planner.peers_reported(Vec::new()),
+                Ok(Step::AskPeers { .. }) => planner.peers_reported(Vec::new()),
                 Ok(Step::Start(it)) => return Self { dir, events, operations, result: Ok(it) },
                 Err(error) => return Self { dir, events, operations, result: Err(error) },
             }

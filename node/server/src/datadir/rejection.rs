@@ -14,9 +14,10 @@ use crate::supervisor::{fail, fail_after};
 /// Recovery without a quorum. A rejected startup does not clear the marker of an earlier forced one.
 pub(crate) const WITHOUT_QUORUM: &str = "Without a quorum: stop all members, and choose the intact data \
     directory for which `quorate utl snapshot save --data-dir DIR FILE` (with any --wal-dir) \
-    reports the highest term, then index; delete DIR/member/forced if it exists, start that member \
-    once with --force-new-cluster, and add the others again with empty directories; writes that it \
-    lacks are lost. If it does not start, restore its FILE on all members instead";
+    reports the highest term, then index; writes that it lacks are lost. Restore its FILE on all \
+    members with `quorate utl snapshot restore`. To keep the cluster ID instead, although revisions \
+    are then reused, delete DIR/member/forced if it exists, start that member once with \
+    --force-new-cluster, and add the others again with empty directories";
 
 /// The recovery steps for one member.
 pub(crate) struct Advice {
@@ -58,6 +59,18 @@ impl Advice {
         )
     }
 
+    /// Explains what to do with a single member whose flags list a member of a separate cluster.
+    pub(crate) fn join_or_stay_alone(&self) -> String {
+        format!(
+            "--initial-cluster applies only to an empty data directory. First save this member's \
+             data: {}. To keep its cluster, list only this member in --initial-cluster, and add the \
+             others to it with empty directories. To join the other cluster instead, use that \
+             cluster's --endpoints: {}",
+            self.save(),
+            self.add()
+        )
+    }
+
     /// Explains how to salvage a corrupted directory.
     pub(crate) fn salvage(&self) -> String {
         self.restore(&format!("--salvage {}", self.directories()))
@@ -90,9 +103,10 @@ impl Advice {
             RejectReason::Removed if disposable.is_none() => fail(
                 ErrorKind::Removed,
                 format_args!(
-                    "member {member} was removed from its cluster and is exiting; {root} is no \
-                     longer needed, unless the cluster was forced or restored and lacks writes that \
-                     this member has. To rejoin, skipping any step that is already done: {add}"
+                    "member {member} was removed from its cluster and is exiting. If the cluster \
+                     was forced or restored, it may lack writes that this member has, so first save \
+                     them: {}. To rejoin, skipping any step that is already done: {add}",
+                    self.save()
                 ),
             ),
             RejectReason::Removed => format!(

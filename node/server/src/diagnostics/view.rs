@@ -272,6 +272,10 @@ impl ClusterView {
                 peer.add_to(link);
             }
         }
+        if state.bootstrap_wait.is_some() {
+            // No link is up before a bootstrap, even to a peer that responds to join requests.
+            own.links.retain(|link| link.dial_failure() != DialFailure::None);
+        }
         state.observations.set_own(own.clone(), self.started.elapsed());
         state.followers =
             Vec::from_iter(consensus.raft_node().followers().map(|(id, it)| Follower {

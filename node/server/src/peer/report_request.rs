@@ -43,9 +43,14 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Serves this member's report to any client of the peer port.
 pub(crate) fn respond(member: &Member) -> Response<Body> {
     let (own, view) = (member.directory.introduce(), member.status.view());
-    let Some(report) = PeerReport::of(member.identity.cluster, &own, &view) else {
-        return unavailable("this member has not joined its cluster yet".to_owned());
-    };
+    match PeerReport::of(member.identity.cluster, &own, &view) {
+        Some(report) => encode(&report),
+        None => unavailable("this member has not joined its cluster yet".to_owned()),
+    }
+}
+
+/// Returns the response that carries a report.
+pub(crate) fn encode(report: &PeerReport) -> Response<Body> {
     let numbers = [
         (CLUSTER, report.identity.cluster.0),
         (FROM, report.identity.member.0),

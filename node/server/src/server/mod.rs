@@ -12,6 +12,7 @@ mod corruption_check;
 mod directory_check;
 mod start_timeout;
 
+use std::cell::Cell;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -122,12 +123,17 @@ fn serve(
     start_timeout: Option<StartTimeout>,
 ) -> Result<(), Error> {
     let listeners = StartupListeners { ports: &ports, runtimes, config, security: &security };
-    let others = ConfiguredPeers { listeners, supervisor, migration: data.migration() };
+    let others = ConfiguredPeers {
+        listeners,
+        supervisor,
+        migration: data.migration(),
+        own_report: Cell::default(),
+    };
     let load = || {
         let state = load_or_bootstrap(config, data, &others)?;
         let listed = ListedPeers::new(config, &state.started);
         if let Some(listed) = &listed {
-            listed.check_at_startup(&state.started, &state.directory.advice, &others)?;
+            listed.check_at_startup(&state.started, &state.directory, &others)?;
         }
         Ok::<_, Error>((state, listed))
     };
@@ -137,6 +143,7 @@ fn serve(
     };
     let needs_tls = listed.iter().flat_map(|listed| &listed.urls).any(Url::is_secure);
     let listed_dialer = others.listeners.dialer(needs_tls)?;
+    let own_report = others.own_report.take();
     let version = state.started.store.version();
     startup::announce::identity(state.started.wal.identity, &state.started.members, version);
     let own = state.started.wal.identity.member;
@@ -201,6 +208,7 @@ fn serve(
             tokio::spawn(systemd::watchdog());
             tokio::spawn(start_timeout.extend_while_catching_up(Arc::clone(&member)));
         }
+        drop(own_report);
         let served = serve_ports(
             ports,
             &runtimes.peers,

@@ -99,9 +99,12 @@ fn load(
                 };
                 planner.cluster_found(identity, found);
             }
-            Step::AskPeers(peers) => {
+            Step::AskPeers { peers, own } => {
                 let urls = peers.iter().flat_map(|peer| &peer.peer_ur_ls);
                 let urls: Vec<Url> = urls.filter_map(|url| url.parse().ok()).collect();
+                if !urls.is_empty() {
+                    cluster.serve_report(own)?;
+                }
                 let reports = cluster.ask(&urls)?.into_iter().map(|(_, report)| report);
                 planner.peers_reported(reports.collect());
             }
@@ -163,6 +166,7 @@ fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
         startup::ErrorKind::NotForced => {
             return format!("{error}. To save this member's data, run {}", advice.save());
         }
+        startup::ErrorKind::Separate => return format!("{error}. {}", advice.join_or_stay_alone()),
         startup::ErrorKind::StateLost if is_mixed_up => advice.save_backend(),
         startup::ErrorKind::StateLost | startup::ErrorKind::BackendCorrupt => advice.salvage(),
         startup::ErrorKind::Mismatch if !error.is_wrong_member => advice.save_backend(),

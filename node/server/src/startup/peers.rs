@@ -1,5 +1,8 @@
 //! Lets startup query the peers before the member has connections to them.
 
+use std::cell::Cell;
+use std::sync::Arc;
+
 use quorate_common::url::Url;
 use quorate_core::migration::Status;
 use quorate_core::startup::PeerReport;
@@ -15,6 +18,7 @@ use crate::discovery;
 use crate::error::{Error, ErrorKind};
 use crate::peer::report_request;
 use crate::supervisor::{Phase, Supervisor};
+use crate::transport::starting::{PortKind, StartingPort};
 
 /// Locates a starting member's cluster.
 pub(crate) trait ClusterLocator {
@@ -27,6 +31,11 @@ pub(crate) trait ClusterLocator {
     /// See [`StartupListeners::report_lookups`].
     fn report_lookups(&self) -> Option<ReportGuard> {
         None
+    }
+
+    /// Serves this member's report on its peer port, until the member runs.
+    fn serve_report(&self, _own: PeerReport) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Returns the reports of the members that respond promptly at these peer URLs.
@@ -46,6 +55,8 @@ pub(crate) struct ConfiguredPeers<'a> {
     pub supervisor: &'a Supervisor,
     /// The record of a migration from etcd, which names peers that the flags may lack.
     pub migration: Option<&'a Status>,
+    /// Keeps serving the report of a member that is being forced.
+    pub own_report: Cell<Option<ReportGuard>>,
 }
 
 impl ConfiguredPeers<'_> {
@@ -76,6 +87,13 @@ impl ClusterLocator for ConfiguredPeers<'_> {
 
     fn report_lookups(&self) -> Option<ReportGuard> {
         self.listeners.report_lookups()
+    }
+
+    fn serve_report(&self, own: PeerReport) -> Result<(), Error> {
+        let waiting = Waiting::new("it is forcing a new cluster", Some(own.identity));
+        let port = StartingPort::new(Arc::clone(&waiting), PortKind::Peers(Some(own)));
+        self.own_report.set(Some(self.listeners.report_to_clients(&waiting, port)?));
+        Ok(())
     }
 
     fn ask(&self, urls: &[Url]) -> Result<Vec<(Url, PeerReport)>, Error> {

@@ -14,7 +14,7 @@ use super::peers::ClusterLocator;
 use crate::config::Config;
 use crate::config::ids::cluster_id;
 use crate::datadir::fence::Fence;
-use crate::datadir::rejection::Advice;
+use crate::datadir::identity::DirectoryIdentity;
 use crate::error::{Error, ErrorKind};
 use crate::link::Dialer;
 use crate::member::Member;
@@ -48,7 +48,7 @@ impl ListedPeers {
     pub(crate) fn check_at_startup(
         &self,
         started: &Started,
-        advice: &Advice,
+        directory: &DirectoryIdentity,
         cluster: &dyn ClusterLocator,
     ) -> Result<(), Error> {
         // A member that would only report a mismatch need not wait for the peers.
@@ -57,7 +57,7 @@ impl ListedPeers {
         }
         for (url, report) in cluster.ask(&self.urls)? {
             if self.check.evaluate(&report, &started.store) == Some(Separation::Exit) {
-                return Err(separate_cluster(&url, &report, advice));
+                return Err(record_exit(&url, &report, directory));
             }
         }
         Ok(())
@@ -76,12 +76,15 @@ impl ListedPeers {
                 let separation = self.check.evaluate(&report, &member.store());
                 match separation {
                     Some(Separation::Exit) => {
-                        fail_with(separate_cluster(&url, &report, &member.directory.advice));
+                        fail_with(record_exit(&url, &report, &member.directory));
                     }
                     Some(Separation::Mismatch) => {
                         member.view.warnings.record(WarningCause::SeparateCluster, None);
                         if !std::mem::replace(&mut has_warned, true) {
-                            tracing::warn!("{}; correct that flag", describe(&url, &report));
+                            tracing::warn!(
+                                "{}; choose one of the two clusters for your clients, and correct that flag",
+                                describe(&url, &report)
+                            );
                         }
                     }
                     None => {}
@@ -100,13 +103,8 @@ fn describe(url: &Url, report: &PeerReport) -> String {
     )
 }
 
-fn separate_cluster(url: &Url, report: &PeerReport, advice: &Advice) -> Error {
-    ErrorKind::Startup.with(format!(
-        "{}; that flag applies only to an empty data directory. First save this member's data: {}. \
-         To keep its cluster, list only this member in --initial-cluster, and add the others to it \
-         with empty directories. To join the other cluster instead, use that cluster's --endpoints: {}",
-        describe(url, report),
-        advice.save(),
-        advice.add()
-    ))
+fn record_exit(url: &Url, report: &PeerReport, directory: &DirectoryIdentity) -> Error {
+    directory.with(|admission| admission.on_separation(report.identity));
+    let remedy = directory.advice.join_or_stay_alone();
+    ErrorKind::Startup.with(format!("{}. {remedy}", describe(url, report)))
 }

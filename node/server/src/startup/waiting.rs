@@ -50,7 +50,7 @@ pub(crate) struct ReportGuard(
 impl StartupListeners<'_> {
     /// Starts reporting the wait on all ports.
     pub(crate) fn report(&self, waiting: &Arc<Waiting>) -> Result<ReportGuard, Error> {
-        let peers = StartingPort::new(Arc::clone(waiting), PortKind::Peers);
+        let peers = StartingPort::new(Arc::clone(waiting), PortKind::Peers(None));
         self.open(waiting, peers, REPORT_DELAY)
     }
 

@@ -28,7 +28,7 @@ use quorate_common::net::remote::Remote;
 use quorate_common::net::traffic::Flow;
 use quorate_common::version;
 use quorate_core::api::etcdserverpb::{ResponseHeader, StatusResponse};
-use quorate_core::startup::{NotReadyResponder, NotReadyResponse};
+use quorate_core::startup::{NotReadyResponder, NotReadyResponse, PeerReport};
 use quorate_core::types::Ticks;
 use tokio::time::sleep;
 use tonic::Status;
@@ -40,6 +40,7 @@ use crate::grpc::{unary, view};
 use crate::http as web;
 use crate::http::{metrics, ui};
 use crate::metrics::server::Check;
+use crate::peer::report_request;
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 /// Maximum size of a request body that is hashed to recognize retries.
@@ -51,7 +52,8 @@ pub(crate) enum PortKind {
     Clients,
     /// Metrics and health endpoints only.
     Metrics,
-    Peers,
+    /// With the report of a member that is being forced.
+    Peers(Option<PeerReport>),
 }
 
 /// The request handler of a member that is not ready to serve.
@@ -82,7 +84,10 @@ impl Handler for StartingPort {
                     state.serve_grpc(request, &remote).await
                 }
                 PortKind::Clients | PortKind::Metrics => state.serve_http(&request),
-                PortKind::Peers => unavailable(state.waiting.reason()),
+                PortKind::Peers(Some(report)) if request.uri().path() == report_request::PATH => {
+                    report_request::encode(&report)
+                }
+                PortKind::Peers(_) => unavailable(state.waiting.reason()),
             })
         })
     }

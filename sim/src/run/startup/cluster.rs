@@ -99,9 +99,11 @@ impl Cluster {
     }
 
     pub(crate) fn reachable(&self, from: usize, to: usize) -> Option<&Member> {
-        let is_open =
-            from != to && !self.machines[from].partitioned && !self.machines[to].partitioned;
-        self.machines[to].member().filter(|_| is_open)
+        self.machines[to].member().filter(|_| self.has_route(from, to))
+    }
+
+    fn has_route(&self, from: usize, to: usize) -> bool {
+        from != to && !self.machines[from].partitioned && !self.machines[to].partitioned
     }
 
     /// The machine that the process on `at` dials to reach `peer`, unless that dial hangs.
@@ -118,6 +120,9 @@ impl Cluster {
 
     /// The report that the process at `from` gets at the peer URL of machine `to`.
     fn report(&self, from: usize, to: usize) -> Option<PeerReport> {
+        if matches!(self.machines[to].process, Process::Starting(_)) && self.has_route(from, to) {
+            return self.machines[to].own_report;
+        }
         let peer = self.reachable(from, to)?;
         PeerReport::of(peer.identity.cluster, &peer.admission.introduce(), &peer.consensus.view())
     }
@@ -142,10 +147,13 @@ impl Cluster {
         let Some(check) = member.separation else { return };
         let listed = machine.flags.initial.iter().filter(|to| **to != machine.index);
         let mut reports = listed.filter_map(|to| self.report(at, *to));
-        if reports.any(|report| check.evaluate(&report, &member.store) == Some(Separation::Exit)) {
-            self.machines[at].process = Process::Exited("it lists a separate cluster");
-            self.log(format_args!("n{} exits: it lists a separate cluster", at + 1));
-        }
+        let separate =
+            reports.find(|it| check.evaluate(it, &member.store) == Some(Separation::Exit));
+        let Some((report, member)) = separate.zip(self.machines[at].member_mut()) else { return };
+        member.admission.on_separation(report.identity);
+        self.persist(at);
+        self.machines[at].process = Process::Exited("it lists a separate cluster");
+        self.log(format_args!("n{} exits: it lists a separate cluster", at + 1));
     }
 
     /// As in the server, an added member requests the voters once a second until it has joined.

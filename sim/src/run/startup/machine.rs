@@ -67,6 +67,8 @@ pub(super) struct Machine {
     pub got_former_id: bool,
     /// The entries that it keeps for lagging followers.
     pub trailing_entries: u64,
+    /// What it reports while it is starting with `--force-new-cluster`.
+    pub own_report: Option<PeerReport>,
     /// Changes with each start.
     rng: KeyedRng,
 }
@@ -132,6 +134,7 @@ impl Machine {
             added_as: None,
             got_former_id: false,
             trailing_entries: 4,
+            own_report: None,
             rng: KeyedRng::new(seed, "machine").of(index as u64),
         }
     }
@@ -148,6 +151,7 @@ impl Machine {
     pub(crate) fn start(&mut self, role: Role) {
         self.kill();
         (self.role, self.rng) = (role, self.rng.named("start"));
+        self.own_report = None;
         let mut options = Options::new(LAYOUT, Release::FIRST);
         options.joins_existing = self.flags.existing;
         options.names_peers = self.flags.initial != [self.index];
@@ -198,7 +202,11 @@ impl Machine {
                     self.got_former_id |= own.is_none() && self.added_as != Some(identity.member);
                     planner.cluster_found(identity, cluster.clone());
                 }
-                Ok(Step::AskPeers(peers)) => {
+                Ok(Step::AskPeers { peers, own }) => {
+                    // The responses take a tick, in which other members may be forced too.
+                    if self.own_report.replace(own).is_none() {
+                        return;
+                    }
                     let reports = peers.iter().filter_map(|peer| running.get(&machine_of(peer)));
                     planner.peers_reported(reports.copied().collect());
                 }

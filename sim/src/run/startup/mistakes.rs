@@ -8,7 +8,7 @@ use quorate_core::startup::ErrorKind;
 
 use super::cluster::{Check, Cluster};
 use super::machine::{Flags, Process, Role};
-use super::member::DIRECTORY_CHECK;
+use super::member::{DIRECTORY_CHECK, Member};
 use super::stale::check_stays_rejected;
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
@@ -89,7 +89,7 @@ pub(super) fn force_beside_quorum(cluster: &mut Cluster, at: usize, downtime: u6
     cluster.pass(downtime)?;
     cluster.machines[at].flags.force = true;
     cluster.machines[at].start(Role::Stale);
-    cluster.pass(1)?;
+    cluster.pass(2)?;
     let machine = &mut cluster.machines[at];
     if !matches!(&machine.process, Process::Failed(error) if error.kind == ErrorKind::NotForced) {
         let what = format!(
@@ -101,6 +101,38 @@ pub(super) fn force_beside_quorum(cluster: &mut Cluster, at: usize, downtime: u6
     }
     machine.flags.force = false;
     machine.start(Role::Member);
+    Ok(())
+}
+
+/// Stops the `members`, and forces all of them at once. At most one may serve. The operator then
+/// puts the earlier directories back.
+pub(super) fn force_all(cluster: &mut Cluster, members: &[usize]) -> Check {
+    for at in members {
+        rearm_force(cluster, *at)?;
+    }
+    let mut originals = Vec::new();
+    for at in members {
+        let machine = &mut cluster.machines[*at];
+        originals.push(machine.data.clone());
+        machine.flags.force = true;
+        machine.start(Role::Outsider);
+    }
+    cluster.pass(REACTION)?;
+    let is_leader = |at: &&usize| cluster.machines[**at].member().is_some_and(Member::has_leader);
+    let leaders = members.iter().filter(is_leader).count();
+    if leaders > 1 {
+        let what = format!(
+            "split brain: {leaders} members that were forced at once serve; expected at most one"
+        );
+        return Violation::of(Invariant::ElectionSafety, what);
+    }
+    for (at, data) in members.iter().zip(originals) {
+        let machine = &mut cluster.machines[*at];
+        machine.kill();
+        machine.data = data;
+        machine.flags.force = false;
+        machine.start(Role::Member);
+    }
     Ok(())
 }
 
@@ -119,17 +151,33 @@ pub(super) fn force_in_partition(cluster: &mut Cluster, at: usize) -> Check {
 }
 
 /// Bootstraps a cluster on the spare machine `at`, and restarts it with flags that also list the
-/// `members`. It must not serve beside them.
-pub(super) fn list_peers_late(cluster: &mut Cluster, at: usize, members: &[usize]) -> Check {
+/// `members`. It must not serve beside them, even if it then restarts without reaching them.
+///
+/// The member `shrunk` is alone, but has had peers. It keeps running although its flags list `at`.
+pub(super) fn list_peers_late(
+    cluster: &mut Cluster,
+    at: usize,
+    members: &[usize],
+    shrunk: Option<usize>,
+) -> Check {
     let machine = &mut cluster.machines[at];
     machine.data = DataDirectory::default();
     machine.flags = Flags::alone(at);
     machine.start(Role::Outsider);
     cluster.pass(REACTION / 2)?;
-    let machine = &mut cluster.machines[at];
-    machine.flags.initial.extend(members);
-    machine.start(Role::Stale);
-    cluster.pass(REACTION / 2)?;
+    if let Some(shrunk) = shrunk {
+        cluster.machines[shrunk].flags.initial.push(at);
+        cluster.machines[shrunk].start(Role::Member);
+        cluster.pass(REACTION / 2)?;
+        cluster.machines[shrunk].flags.initial.pop();
+    }
+    cluster.machines[at].flags.initial.extend(members);
+    for is_partitioned in [false, true] {
+        cluster.machines[at].partitioned = is_partitioned;
+        cluster.machines[at].start(Role::Stale);
+        cluster.pass(REACTION / 2)?;
+    }
+    cluster.machines[at].partitioned = false;
     cluster.machines[at].kill();
     Ok(())
 }

@@ -40,6 +40,8 @@ pub(super) struct Operator {
     members: BTreeMap<usize, MemberInfo>,
     /// Counts the restores and rebuilds.
     generation: u64,
+    /// Whether the cluster has had several members since the last of those.
+    has_had_peers: bool,
     last_id: u64,
     copies: BTreeMap<usize, DirectoryCopy>,
     /// The result of the last `backup` step.
@@ -68,6 +70,7 @@ impl Operator {
             initial: plan.members,
             members: BTreeMap::new(),
             generation: 0,
+            has_had_peers: false,
             last_id: 0x100,
             copies: BTreeMap::new(),
             backup: None,
@@ -155,15 +158,12 @@ impl Operator {
                 mistakes::force_beside_quorum(&mut self.cluster, at, downtime)?;
                 self.settle(None)
             }
-            (Action::LateFlags, _) => {
+            (Action::ForceAll, _) => {
                 let members = self.machines_in_use();
-                if self.member(members[0]).identity.cluster == Flags::alone(at).identity(at).cluster
-                {
-                    return self.skip("the cluster began on that machine");
-                }
-                mistakes::list_peers_late(&mut self.cluster, at, &members)?;
+                mistakes::force_all(&mut self.cluster, &members)?;
                 self.settle(None)
             }
+            (Action::LateFlags, _) => self.late_flags(at),
             (Action::Force, _) => self.force(at, step.partitioned),
             (Action::Copy, _) => {
                 self.copies.insert(at, self.copy(at));
@@ -230,6 +230,7 @@ impl Operator {
     /// Old members on the other machines keep running until the new cluster serves.
     fn new_cluster(&mut self, flags: &Flags, data: impl Fn(usize) -> DataDirectory) -> Check {
         self.generation += 1;
+        self.has_had_peers = flags.initial.len() > 1;
         self.members = flags.initial.iter().copied().zip(flags.members()).collect();
         self.cluster.machines.iter_mut().for_each(|machine| machine.role = Role::Outsider);
         for at in &flags.initial {
@@ -251,6 +252,7 @@ impl Operator {
 
     /// Runs `member add`, and gives the machine the flags that it prints.
     fn announce(&mut self, at: usize, is_learner: bool) {
+        self.has_had_peers = true;
         self.last_id += 1;
         let member = MemberInfo { is_learner, ..listed(at, NodeId(self.last_id)) };
         self.members.insert(at, member.clone());
@@ -352,6 +354,16 @@ impl Operator {
         }
         self.recent_backup = Some(backup);
         self.restore_and_regrow("no hash has a quorum")
+    }
+
+    fn late_flags(&mut self, at: usize) -> Check {
+        let members = self.machines_in_use();
+        if self.member(members[0]).identity.cluster == Flags::alone(at).identity(at).cluster {
+            return self.skip("the cluster began on that machine");
+        }
+        let shrunk = (members.len() == 1 && self.has_had_peers).then_some(members[0]);
+        mistakes::list_peers_late(&mut self.cluster, at, &members, shrunk)?;
+        self.settle(None)
     }
 
     fn copy(&self, at: usize) -> DirectoryCopy {

@@ -65,6 +65,8 @@ words! {
         EmptyQuorum = "empty-quorum",
         /// Starts it with `--force-new-cluster`, although the others have a quorum.
         ForceOutdated = "force-outdated",
+        /// Stops all members, and starts them with `--force-new-cluster` at the same time.
+        ForceAll = "force-all",
         /// Bootstraps a cluster of its own, and restarts it with flags that list the members.
         LateFlags = "late-flags",
     }
@@ -116,6 +118,7 @@ impl Action {
                 | Self::EmptyQuorum
                 | Self::LateFlags
                 | Self::ForceOutdated
+                | Self::ForceAll
         )
     }
 

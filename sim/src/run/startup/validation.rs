@@ -78,7 +78,11 @@ impl Outline {
         let is_alone = is_sole_voter && self.learners.is_empty();
         let reason = match action {
             Action::Restore if !self.has_backup => return Some("no `backup` precedes it".into()),
-            Action::Rebuild | Action::Restore | Action::Outage | Action::EmptyQuorum => {
+            Action::Rebuild
+            | Action::Restore
+            | Action::Outage
+            | Action::EmptyQuorum
+            | Action::ForceAll => {
                 return None;
             }
             Action::Add if is_voter => "is already a voter",
@@ -147,6 +151,7 @@ impl Outline {
             | Action::MoveDir
             | Action::EmptyQuorum
             | Action::ForceOutdated
+            | Action::ForceAll
             | Action::LateFlags => {}
         }
         match step.overlap {
