@@ -27,6 +27,8 @@ pub(crate) struct Request {
     previous_value: Bytes,
     #[prost(uint64, tag = "7")]
     previous_index: u64,
+    #[prost(bool, tag = "8")]
+    must_exist: bool,
     #[prost(bool, tag = "12")]
     is_recursive: bool,
 }
@@ -105,7 +107,8 @@ fn track_keys(request: &Request, keys: &mut BTreeSet<String>) {
     let path = String::from_utf8_lossy(&request.path).into_owned();
     let is_conditional = !request.previous_value.is_empty() || request.previous_index != 0;
     match &*request.method {
-        b"PUT" if !request.is_directory => {
+        // Any other PUT fails unless the key exists.
+        b"PUT" if !request.is_directory && !is_conditional && !request.must_exist => {
             keys.insert(path);
         }
         // etcd chooses the key's name.
