@@ -89,6 +89,12 @@ fn hold(server: &Server, ttl: u32, script: &str) -> (Stream, String) {
 const NESTED_WORK: &str = r#"(trap 'echo terminated; exit 0' TERM; echo "$ETCD_LOCK_KEY"
     while :; do sleep 0.1; done); echo continued"#;
 
+/// The same, in a process whose parent exits before the key is printed.
+#[cfg(target_os = "linux")]
+const ORPHANED_WORK: &str = r#"exec 3>&1
+    ready=$( (trap 'echo terminated >&3; exit 0' TERM; exec >&-; while :; do sleep 0.1; done) &)
+    echo "$ETCD_LOCK_KEY"; sleep 3600"#;
+
 #[test]
 #[cfg(target_os = "linux")]
 fn a_lost_lock_terminates_its_command_and_the_children() {
@@ -104,6 +110,9 @@ fn a_lost_lock_terminates_its_command_and_the_children() {
     ctl(&server, &format!("lease revoke {}", key.strip_prefix("a/").unwrap()));
     assert_terminated(holder, "was revoked");
     let (holder, key) = hold(&server, 3600, NESTED_WORK);
+    ctl(&server, &format!("del {key}"));
+    assert_terminated(holder, "its key was deleted");
+    let (holder, key) = hold(&server, 3600, ORPHANED_WORK);
     ctl(&server, &format!("del {key}"));
     assert_terminated(holder, "its key was deleted");
     let (holder, _) = hold(&server, 5, NESTED_WORK);

@@ -3,14 +3,21 @@
 //! A process group of its own would be simpler. But the command could then not use the terminal,
 //! and would miss the signals that a terminal or a supervisor sends to our group.
 //!
+//! A descendant whose parent has exited is recognized by a variable in its environment.
+//!
 //! Without `/proc`, as on macOS, only the process itself is found.
 
 use std::fs;
 
 use rustix::process::{Pid, Signal, getpid, kill_process, test_kill_process};
 
-/// Running processes, each after its parent.
-pub(crate) struct ProcessTree(Vec<Pid>);
+/// The running processes of a command.
+pub(crate) struct ProcessTree {
+    /// The command's own process comes first, and its children before theirs.
+    pids: Vec<Pid>,
+    /// The `NAME=value` that only these processes inherit.
+    variable: Vec<u8>,
+}
 
 struct Process {
     pid: Pid,
@@ -19,23 +26,33 @@ struct Process {
 
 impl ProcessTree {
     /// Finds `root` and its descendants.
-    pub(crate) fn of(root: Pid) -> Self {
-        let mut tree = Self(vec![root]);
+    pub(crate) fn of(root: Pid, variable: Vec<u8>) -> Self {
+        let mut tree = Self { pids: vec![root], variable };
         tree.refresh();
         tree
     }
 
-    /// Removes the processes that have exited, and adds new children. Orphans remain.
+    /// Removes the processes that have exited, and adds new ones.
     pub(crate) fn refresh(&mut self) {
         let Some(all) = running_processes() else {
-            return self.0.retain(|pid| test_kill_process(*pid).is_ok());
+            return self.pids.retain(|pid| test_kill_process(*pid).is_ok());
         };
-        self.0.retain(|pid| all.iter().any(|process| process.pid == *pid));
+        self.pids.retain(|pid| all.iter().any(|process| process.pid == *pid));
+        self.add_children(&all);
+        for process in &all {
+            if !self.pids.contains(&process.pid) && has_variable(process.pid, &self.variable) {
+                self.pids.push(process.pid);
+            }
+        }
+        self.add_children(&all);
+    }
+
+    fn add_children(&mut self, all: &[Process]) {
         let mut next = 0;
-        while let Some(parent) = self.0.get(next).copied() {
-            for process in &all {
-                if process.parent == Some(parent) && !self.0.contains(&process.pid) {
-                    self.0.push(process.pid);
+        while let Some(parent) = self.pids.get(next).copied() {
+            for process in all {
+                if process.parent == Some(parent) && !self.pids.contains(&process.pid) {
+                    self.pids.push(process.pid);
                 }
             }
             next += 1;
@@ -44,12 +61,12 @@ impl ProcessTree {
 
     /// Returns whether all had exited at the last refresh.
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.pids.is_empty()
     }
 
     /// Signals parents first, so that a script does not continue with its next step.
     pub(crate) fn signal(&self, signal: Signal) {
-        for pid in &self.0 {
+        for pid in &self.pids {
             // It may have exited, or belong to another user.
             let _ = kill_process(*pid, signal);
         }
@@ -74,6 +91,12 @@ fn running_process(pid: Pid) -> Option<Process> {
     let is_zombie = fields.next()? == "Z";
     let parent = parse_pid(fields.next()?);
     (!is_zombie).then_some(Process { pid, parent })
+}
+
+/// Another user's environment is unreadable.
+fn has_variable(pid: Pid, variable: &[u8]) -> bool {
+    let environment = fs::read(format!("/proc/{}/environ", pid.as_raw_nonzero()));
+    environment.is_ok_and(|all| all.split(|byte| *byte == 0).any(|it| it == variable))
 }
 
 fn parse_pid(text: &str) -> Option<Pid> {

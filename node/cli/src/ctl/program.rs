@@ -61,12 +61,12 @@ impl Running {
     }
 
     /// Sends SIGTERM to the process and its descendants, and waits for them. Those that outlast the
-    /// grace period get SIGKILL.
-    pub(crate) async fn terminate(self) {
+    /// grace period get SIGKILL. `variable` is a `NAME=value` that no other process has.
+    pub(crate) async fn terminate(self, variable: Vec<u8>) {
         if self.status.is_finished() {
             return;
         }
-        let mut tree = ProcessTree::of(self.pid);
+        let mut tree = ProcessTree::of(self.pid, variable);
         tree.signal(Signal::TERM);
         let start = Instant::now();
         while !tree.is_empty() {
