@@ -286,18 +286,22 @@ impl Catalog {
     fn entry_gaps_of(&self, cluster: ClusterId) -> Vec<(Mark, Mark)> {
         let is_own = |it: &&Generation| it.identity().is_some_and(|it| it.cluster == cluster);
         let own = self.generations.iter().filter(is_own);
-        let mut ranges: Vec<_> = own.filter_map(Generation::range).collect();
-        ranges.sort_by_key(|(base, _)| base.progress());
-        let Some(&(mut reached, _)) = ranges.first() else { return Vec::new() };
-        let mut gaps = Vec::new();
-        for (base, end) in ranges {
-            if base.progress() > reached.progress() {
-                gaps.push((reached, base));
-            }
-            reached = core::cmp::max_by_key(reached, end, |mark| mark.progress());
-        }
-        gaps
+        gaps_between(own.filter_map(Generation::range).collect())
     }
+}
+
+/// Returns the states before and after each run of entries that none of the `ranges` has.
+pub(super) fn gaps_between(mut ranges: Vec<(Mark, Mark)>) -> Vec<(Mark, Mark)> {
+    ranges.sort_by_key(|(base, _)| base.progress());
+    let Some(&(mut reached, _)) = ranges.first() else { return Vec::new() };
+    let mut gaps = Vec::new();
+    for (base, end) in ranges {
+        if base.progress() > reached.progress() {
+            gaps.push((reached, base));
+        }
+        reached = core::cmp::max_by_key(reached, end, |mark| mark.progress());
+    }
+    gaps
 }
 
 /// Whether `window` lies between two readings of one wall clock.

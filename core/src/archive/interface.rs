@@ -38,6 +38,9 @@ pub struct Config {
     pub spool_bytes: u64,
     /// The size up to which a base is uploaded even during a crash loop.
     pub small_base_bytes: u64,
+    /// The bytes of an unchanged base that are read again per `stall_timeout`, on average. Any base
+    /// is read once per retention period.
+    pub scrub_bytes: u64,
 }
 
 impl Config {
@@ -61,6 +64,7 @@ impl Config {
             generation_bytes: 256 << 20,
             spool_bytes: 2 << 30,
             small_base_bytes: 1 << 20,
+            scrub_bytes: 256 << 10,
         }
     }
 
@@ -159,6 +163,8 @@ pub struct Status {
     pub is_history_missing: bool,
     /// Whether a generation was found to have lost an object within the last hour.
     pub has_recent_loss: bool,
+    /// Whether no member's generation has some entries of the retention period.
+    pub has_gap: bool,
     /// The part of `unarchived_age` that the steady upload of a first base does not explain.
     pub unexplained_age: Duration,
     /// Whether the last few listings have failed.

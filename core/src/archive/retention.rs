@@ -61,6 +61,8 @@ pub(super) struct Retention {
     rounds_since_audit: u32,
     /// The generations whose bases arrived without a response. The coordinator takes them.
     pub found: Vec<(GenerationId, Mark)>,
+    /// The base of the running generation, as the last audit has listed it. The coordinator takes it.
+    pub audited_base: Option<Generation>,
     /// The generations that had no writer and no upload when the last round began.
     closed: BTreeSet<GenerationId>,
     /// The destination's time in this round.
@@ -174,6 +176,9 @@ impl Retention {
                     self.steps.clear();
                     return Some(Notice::Lost(id));
                 }
+                let directory = id.base_directory();
+                let parts = listing.into_iter().filter(|it| it.name.starts_with(&directory));
+                self.audited_base = Some(Generation::of(id, parts.collect()));
             }
             Step::TouchClock => {}
             Step::ReadClock => {

@@ -188,7 +188,8 @@ fn dial_failure(
         DialFailure::NotAPeerPort => "leads to etcd, or to no peer port; check what listens there",
         DialFailure::OtherCluster => {
             "leads to a member with another cluster ID; compare the --initial-cluster and \
-             --initial-cluster-token with which they first started"
+             --initial-cluster-token with which they first started, or the backup and \
+             --bump-revision of their restores"
         }
         DialFailure::OtherMember => "leads to another member ID; check `ctl member list`",
         DialFailure::DataDirectory => {

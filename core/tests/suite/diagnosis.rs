@@ -127,6 +127,7 @@ fn sentences() {
     case("backups that an idle member cannot rely on", 3, &[1], |it| {
         it.0[0].backup = Some(Backup { cannot_list: true, ..Backup::default() });
         it.0[1].backup = Some(Backup { has_recent_loss: true, ..Backup::default() });
+        it.0[2].backup = Some(Backup { has_gap: true, ..Backup::default() });
     });
     case("an added member that has not started is no voter", 4, &[1], |it| {
         it.cut(&[(1, 4), (2, 4), (3, 4)]);

@@ -62,6 +62,10 @@ impl ArchiveFaults {
         *reached = index.max(*reached);
     }
 
+    pub(crate) fn has_tampered(&self) -> bool {
+        !self.tampered.is_empty()
+    }
+
     pub(crate) fn has_tampered_with(&self, generation: &impl ToString) -> bool {
         self.tampered.contains(&generation.to_string())
     }

@@ -32,6 +32,9 @@ pub(crate) struct Destination {
     pub faults: ArchiveFaults,
     pending: Vec<Pending>,
     requests: u64,
+    /// The requests that only verify the archive. They have their own numbers, so that they do not
+    /// change which of the others meet a fault.
+    verifications: u64,
 }
 
 #[derive(Debug)]
@@ -276,7 +279,6 @@ fn log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: Event) {
 }
 
 fn send(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, slot: Slot, task: Task) {
-    cluster.destination.requests += 1;
     let (mut course, now) = (draw_course(cluster, member, slot, &task), cluster.now);
     if let Task::Request(_, Some(timeout)) = task {
         course = course.canceled_after(timeout.as_micros() as Micros);
@@ -296,8 +298,15 @@ fn send(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, slot: Slot, tas
 }
 
 fn draw_course(cluster: &mut Cluster, member: usize, slot: Slot, task: &Task) -> Course {
-    let (rng, number) =
-        (cluster.keyed_rng("bucket").of(member as u64), cluster.destination.requests);
+    let Destination { requests, verifications, .. } = &mut cluster.destination;
+    let count = if matches!(slot, Slot::Job(Job::Scrub | Job::Coverage)) {
+        verifications
+    } else {
+        requests
+    };
+    *count += 1;
+    let number = *count;
+    let rng = cluster.keyed_rng("bucket").of(member as u64);
     let has_faults = cluster.plan.settings.archive_faults;
     if task.is_in_data_directory() && !cluster.hosts[member].full.is_empty() {
         cluster.out.symptoms.note(member, Symptom::NoSpace);

@@ -46,6 +46,27 @@ impl Bucket {
         })
     }
 
+    /// Whether some entries lie between the generations that have a base, if none has lost an object.
+    pub fn has_gap(&self) -> bool {
+        let mut generations = BTreeMap::new();
+        for name in self.0.keys() {
+            if let Some(index) = last_index(name) {
+                generations.entry(generation_of(name)).or_insert(index..index).end = index;
+            }
+        }
+        generations.retain(|id, _| self.has_base(id));
+        let mut ranges = Vec::from_iter(generations.into_values());
+        ranges.sort_by_key(|range| range.start);
+        let mut reached = ranges.first().map_or(0, |range| range.start);
+        for range in ranges {
+            if range.start > reached {
+                return true;
+            }
+            reached = reached.max(range.end);
+        }
+        false
+    }
+
     pub fn list(&self, prefix: &str) -> Vec<Listed> {
         let objects = self.0.range(prefix.to_owned()..).take_while(|it| it.0.starts_with(prefix));
         let listed = objects.map(|(name, (bytes, modified))| Listed {

@@ -50,6 +50,8 @@ struct Process {
     disturbed: Micros,
     reported: Micros,
     is_delayed: bool,
+    /// Whether the bucket may have had a gap when the process listed a generation.
+    may_have_seen_gap: bool,
     /// The newest generation, once its base is complete, and when each object last arrived.
     running: Option<String>,
     uploads: BTreeMap<String, Micros>,
@@ -103,6 +105,10 @@ impl Member {
                     self.last_arrived = Some(generation_of(&upload.name()).to_owned());
                 }
                 process.uploads.insert(upload.name(), at);
+            }
+            ArchiveEvent::Effect(Task::Inspect(_), _) if !process.may_have_seen_gap => {
+                let archiver::Destination { bucket, faults, .. } = &cluster.destination;
+                process.may_have_seen_gap = faults.has_tampered() || bucket.has_gap();
             }
             // Its own removal is no loss. `archiving.rs` checks that a successor replaces it.
             ArchiveEvent::Effect(Task::Request(Request::Delete(name), _), _) => {
@@ -177,23 +183,30 @@ impl Member {
         if process.is_delayed && now > process.started + LONG_INTERVAL {
             return Err(format!("still delays its base after {}", Span(now - process.started)));
         }
+        let status = archiving.archiver.status(archiver::now(cluster, member));
+        if status.has_gap && !process.may_have_seen_gap {
+            return Err("reports a gap, although the archive has every entry".to_owned());
+        }
         if now <= process.disturbed.max(faults.remounted) + DETECTION {
             return Ok(());
         }
         if now > process.reported + LONG_INTERVAL {
             return Err(format!("has written no report for {}", Span(now - process.reported)));
         }
-        let status = archiving.archiver.status(archiver::now(cluster, member));
         if let Some(id) = &self.missing
             && !(status.is_history_missing || self.has_outdated_files)
         {
             return Err(format!("raises no alert, although generation {id} is missing"));
         }
-        let unnoticed = faults.lost.iter().find(|(name, at)| {
+        let corrupted_parts = faults.corrupted.iter().filter(|(name, _)| name.contains("/base/"));
+        let unnoticed = faults.lost.iter().chain(corrupted_parts).find(|(name, at)| {
             process.running.as_deref() == Some(generation_of(name))
                 && process.uploads.get(*name) < Some(at)
                 && now > **at + DETECTION
         });
-        unnoticed.map_or(Ok(()), |(name, _)| Err(format!("continues a generation without {name}")))
+        match unnoticed {
+            Some((name, _)) => Err(format!("continues a generation without an intact {name}")),
+            None => Ok(()),
+        }
     }
 }

@@ -5,11 +5,13 @@
 
 mod backend_gate;
 mod backlog;
+mod coverage;
 mod crash_loop;
 mod gaps;
 mod listings;
 mod presence;
 mod reporter;
+mod scrub;
 mod spool;
 mod state;
 mod survey;
@@ -22,11 +24,13 @@ use core::time::Duration;
 
 use self::backend_gate::BackendGate;
 use self::backlog::Backlog;
+use self::coverage::Coverage;
 use self::crash_loop::CrashLoop;
 use self::gaps::Gaps;
 use self::listings::Listings;
 use self::presence::Presence;
 use self::reporter::Reporter;
+use self::scrub::Scrub;
 use self::spool::Spool;
 use self::state::State;
 use self::survey::Survey;
@@ -46,7 +50,7 @@ pub use self::task::{Action, BacklogLoss, Event, Job, MARKER, Response, Slot, Ta
 
 /// How long a base that was read need not be read again.
 const CHECK_VALIDITY_MINUTES: u32 = 60;
-const JOBS: [Job; 9] = [
+const JOBS: [Job; 11] = [
     Job::State,
     Job::Spool,
     Job::Backlog,
@@ -56,6 +60,8 @@ const JOBS: [Job; 9] = [
     Job::Report,
     Job::Survey,
     Job::BaseCheck,
+    Job::Scrub,
+    Job::Coverage,
 ];
 
 /// The files that earlier processes saved in the data directory.
@@ -78,6 +84,8 @@ pub struct Coordinator {
     gate: BackendGate,
     gaps: Gaps,
     survey: Survey,
+    scrub: Scrub,
+    coverage: Coverage,
     listings: Listings,
     /// One per lane.
     timeouts: [UploadTimeout; 4],
@@ -168,6 +176,8 @@ impl Coordinator {
             gate: BackendGate::default(),
             started: now.monotonic,
             survey: Survey::default(),
+            scrub: Scrub::default(),
+            coverage: Coverage::new(&cx, now),
             listings: Listings::default(),
             // An upload without a response is retried after 10 s, and then with the full timeout.
             timeouts: [UploadTimeout::new(Duration::from_millis(millis(cx.minute() / 6))); 4],
@@ -331,6 +341,7 @@ impl Coordinator {
         status.cannot_list = self.listings.are_failing();
         status.spooled_bytes = self.spool.bytes();
         status.is_history_missing = self.presence.is_missing;
+        status.has_gap = self.coverage.has_gap(&self.cx, now);
         status
     }
 
@@ -348,12 +359,22 @@ impl Coordinator {
             Job::Spool => self.spool.next_task(self.gate.save_through(cx), &mut self.backlog, cx),
             Job::Backlog => self.backlog.next_task(cx),
             // The previous generation may still grow, or be on a volume that is not mounted.
-            Job::Gaps if !self.backlog.is_empty() || cx.state.expected.is_some() => None,
+            Job::Gaps | Job::Coverage
+                if !self.backlog.is_empty() || cx.state.expected.is_some() =>
+            {
+                None
+            }
             Job::Gaps => self.gaps.next_task(cx, now),
             Job::Presence => self.presence.next_task(cx, now),
             Job::CrashLoop => self.crash_loop.next_task(cx, now),
             Job::Report => self.reporter.next_task(cx, now),
             Job::Survey => self.survey.next_task(cx, now),
+            Job::Scrub => self.scrub.next_task(cx, now),
+            // A gap ends at the next complete base.
+            Job::Coverage if cx.archiver.archived.is_none() => None,
+            Job::Coverage => {
+                self.coverage.next_task(self.gaps.skipped + cx.archiver.lost_generations(), now)
+            }
             Job::BaseCheck => {
                 cx.archiver.retention.base_check.as_ref()?.next_part().cloned().map(Task::Verify)
             }
@@ -382,9 +403,19 @@ impl Coordinator {
             (Job::State, Err(Failed)) => self.saved = None,
             (Job::Report, Err(Failed)) => self.reporter.write_again(),
             (Job::Survey, Ok(response)) => self.survey.on_response(response, cx, now),
+            (Job::Scrub, Ok(response)) => self.scrub.on_response(&response, cx, now),
+            (Job::Coverage, Ok(response)) => self.coverage.on_response(response, cx, now),
             (Job::BaseCheck, result) => self.on_base_read(result, now),
             (Job::State | Job::Report, Ok(_))
-            | (Job::Presence | Job::CrashLoop | Job::Survey | Job::Gaps, Err(Failed)) => {}
+            | (
+                Job::Presence
+                | Job::CrashLoop
+                | Job::Survey
+                | Job::Gaps
+                | Job::Scrub
+                | Job::Coverage,
+                Err(Failed),
+            ) => {}
         }
     }
 

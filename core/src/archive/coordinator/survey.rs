@@ -85,8 +85,7 @@ impl Survey {
 
     fn check(&mut self, generation: &Generation, cx: &mut Context, now: Now) {
         self.to_check.pop();
-        let pages = 1 + generation.all().len() as u32 / PAGE_OBJECTS;
-        self.next_check = now.monotonic + cx.minute() * pages / PAGES_PER_MINUTE;
+        self.next_check = now.monotonic + listing_time(generation, cx);
         let is_intact = generation.range().is_some()
             && generation.defect().is_none()
             && !has_lost_its_end(generation, cx);
@@ -95,6 +94,12 @@ impl Survey {
             cx.report_loss(generation.id(), now);
         }
     }
+}
+
+/// Returns the pause after the listing of a generation that keeps to [`PAGES_PER_MINUTE`].
+pub(super) fn listing_time(generation: &Generation, cx: &Context) -> Duration {
+    let pages = 1 + generation.all().len() as u32 / PAGE_OBJECTS;
+    cx.minute() * pages / PAGES_PER_MINUTE
 }
 
 /// Returns the member's finished generations from which the retention period restores revisions.

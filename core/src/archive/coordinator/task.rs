@@ -42,6 +42,8 @@ pub enum Job {
     Report,
     Survey,
     BaseCheck,
+    Scrub,
+    Coverage,
 }
 
 /// An idempotent I/O operation.
@@ -129,7 +131,9 @@ impl Job {
             | Self::CrashLoop
             | Self::Report
             | Self::Survey
-            | Self::BaseCheck => minute / 2,
+            | Self::BaseCheck
+            | Self::Scrub
+            | Self::Coverage => minute / 2,
         }
     }
 }

@@ -193,7 +193,7 @@ impl Handshake {
         if cluster != identity.cluster {
             // The sender keeps retrying, so log it only once.
             if LOGGED.replace(cluster.0) != cluster.0 {
-                tracing::warn!(theirs = %cluster, ours = %identity.cluster, "{OTHER_CLUSTER}");
+                tracing::warn!(theirs = %cluster, ours = %identity.cluster, "{OTHER_CLUSTER}, or restored with another --bump-revision");
             }
             return Err(forbid(OTHER_CLUSTER));
         }

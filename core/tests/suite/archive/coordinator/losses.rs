@@ -1,11 +1,12 @@
 //! Defects in finished generations, a destination without listings, and forks.
 
-use quorate_core::archive::coordinator::Event;
-use quorate_core::archive::{Config, GenerationId, Target};
+use quorate_core::api::wire::command::Action;
+use quorate_core::archive::coordinator::{Event, Job};
+use quorate_core::archive::{Config, GenerationId, Notice, Target};
 use quorate_core::store::Store;
 use quorate_core::types::ClusterId;
 use quorate_core::wal::Identity;
-use quorate_testkit::store::harness::{configuration, entry};
+use quorate_testkit::store::harness::{configuration, entry, put};
 
 use super::Machine;
 use crate::archive::{HOUR, IDENTITY, config};
@@ -49,7 +50,11 @@ fn a_generation_that_has_expired_is_no_loss() {
     let (mut machine, ids) = with_generations(2);
     machine.bucket.rejected = Some(ids[0].to_string());
     machine.wait(HOUR + 600);
-    assert_eq!(machine.reads, 1, "a removal that keeps failing reads the base only once");
+    assert_eq!(
+        machine.reads_of(Job::BaseCheck),
+        1,
+        "a removal that keeps failing reads the base only once"
+    );
     machine.bucket.objects.retain(|name, _| !name.contains(&ids[0].to_string()));
     machine.wait(HOUR);
     assert_eq!(machine.status().lost_generations, 0);
@@ -61,10 +66,9 @@ fn a_corrupted_base_replaces_no_generation() {
         let (mut machine, _) = with_generations(count);
         // An idle member begins one more generation, and keeps it.
         machine.wait(HOUR + 100);
-        let newest = machine.bucket.catalog().generations().last().unwrap().id();
-        let name = machine.bucket.list(&format!("{newest}/base/")).remove(0).name;
-        let (content, _) = machine.bucket.objects.get_mut(&name).unwrap();
-        *content = vec![0; content.len()].into();
+        corrupt_base(&mut machine, false);
+        // Only retention reads a base that is no longer running.
+        machine.crash();
         for _ in 0..3 * 60 {
             machine.wait(60);
             assert_eq!(machine.bucket.revision(Target::Latest), Ok(machine.store.revision()));
@@ -99,4 +103,88 @@ fn a_member_warns_of_another_history_but_not_of_its_peers() {
         let warnings = machine.events.iter().filter(|it| **it == Event::Forked(ids[0]));
         assert_eq!(warnings.count(), usize::from(is_fork), "{identity:?} {voter}");
     }
+}
+
+/// Corrupts the first part of the newest base without changing its size.
+fn corrupt_base(machine: &mut Machine, is_rewritten: bool) -> GenerationId {
+    let newest = machine.bucket.catalog().generations().last().unwrap().id();
+    let name = machine.bucket.list(&format!("{newest}/base/")).remove(0).name;
+    let (content, modified) = machine.bucket.objects.get_mut(&name).unwrap();
+    *content = vec![0; content.len()].into();
+    *modified += u64::from(is_rewritten);
+    newest
+}
+
+#[test]
+fn a_corrupted_base_of_the_running_generation_is_replaced() {
+    // With one byte per minute, the base is as large as any for the scrub.
+    for (scrub_bytes, is_rewritten, seconds) in
+        [(1 << 20, false, 60), (1, true, 60), (1, false, HOUR)]
+    {
+        let mut config = config();
+        config.scrub_bytes = scrub_bytes;
+        let mut machine = Machine::new(config);
+        machine.wait(200);
+        assert_eq!(machine.reads_of(Job::Scrub), if scrub_bytes == 1 { 1 } else { 3 });
+        assert!(!machine.status().has_recent_loss);
+        let id = corrupt_base(&mut machine, is_rewritten);
+        machine.wait(seconds);
+        assert!(machine.events.contains(&Event::Notice(Notice::Lost(id))), "{:?}", machine.events);
+        assert!(machine.status().has_recent_loss);
+        machine.write(1, 1);
+        machine.seconds_until_archived();
+        assert_eq!(machine.bucket.revision(Target::Latest), Ok(machine.store.revision()));
+    }
+}
+
+/// Restarts a machine whose store has advanced without it.
+fn skip_entries(machine: &mut Machine) {
+    for _ in 0..3 {
+        let index = machine.store.applied().index.0 + 1;
+        machine.store.replay(&entry(index, Some(Action::Put(put("key", "skipped")))));
+    }
+    machine.crash();
+}
+
+#[test]
+fn a_gap_is_reported_until_it_expires_or_is_pruned() {
+    for is_pruned in [false, true] {
+        let (mut machine, ids) = with_generations(1);
+        skip_entries(&mut machine);
+        for _ in 0..3 {
+            machine.wait(15);
+            assert!(machine.status().has_gap);
+            machine.wait(600);
+            assert!(machine.status().has_gap);
+            machine.crash();
+        }
+        machine.wait(15);
+        if is_pruned {
+            machine.bucket.objects.retain(|name, _| !name.contains(&ids[0].to_string()));
+        }
+        machine.wait(if is_pruned { 90 } else { HOUR / 2 });
+        assert!(!machine.status().has_gap);
+    }
+}
+
+#[test]
+fn entries_that_another_member_uploads_are_no_gap() {
+    let (mut other, _) = with_generations(1);
+    let (mut machine, _) = with_generations(1);
+    other.bucket.objects.clear();
+    other.bucket.processes = 100;
+    other.crash();
+    for _ in 0..3 {
+        other.apply(1);
+    }
+    other.wait(5);
+    skip_entries(&mut machine);
+    // Its upload is late.
+    machine.wait(5);
+    machine.bucket.objects.extend(other.bucket.objects);
+    for _ in 0..100 {
+        assert!(!machine.status().has_gap);
+        machine.wait(1);
+    }
+    assert_eq!(machine.status().skipped_revisions, 2);
 }

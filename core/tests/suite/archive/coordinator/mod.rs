@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::api::wire::command;
 use quorate_core::archive::coordinator::{
-    Action, Coordinator, Disk, Event, Response, Saved, Slot, SpoolFile, Task,
+    Action, Coordinator, Disk, Event, Job, Response, Saved, Slot, SpoolFile, Task,
 };
 use quorate_core::archive::{Config, Failed, Generation, Request, Status};
 use quorate_core::store::{Applier, Store, Values};
@@ -35,7 +35,8 @@ struct Machine {
     /// When each task returns. One that times out is `None`.
     pending: Vec<(u64, Slot, Option<Task>)>,
     events: Vec<Event>,
-    reads: usize,
+    /// The job of each read of an object.
+    reads: Vec<Slot>,
 }
 
 impl Machine {
@@ -57,7 +58,7 @@ impl Machine {
             upload_seconds: 0,
             pending: Vec::new(),
             events: Vec::new(),
-            reads: 0,
+            reads: Vec::new(),
         };
         machine.poll();
         machine
@@ -81,6 +82,10 @@ impl Machine {
 
     fn spool_bytes(&self) -> u64 {
         self.spool.values().map(|file| file.len() as u64).sum()
+    }
+
+    fn reads_of(&self, job: Job) -> usize {
+        self.reads.iter().filter(|slot| **slot == Slot::Job(job)).count()
     }
 
     fn status(&self) -> Status {
@@ -125,6 +130,9 @@ impl Machine {
         loop {
             while let Some(due) = self.pending.iter().position(|it| it.0 <= seconds) {
                 let (_, slot, task) = self.pending.remove(due);
+                if matches!(task, Some(Task::Verify(_))) {
+                    self.reads.push(slot);
+                }
                 let result = task.and_then(|task| self.execute(task));
                 self.process.complete(slot, result.ok_or(Failed), now);
             }
@@ -170,7 +178,6 @@ impl Machine {
                 return Some(Response::Generation(Generation::of(id, listing)));
             }
             Task::Verify(object) => {
-                self.reads += 1;
                 let content = &self.bucket.objects.get(&object.listed.name)?.0;
                 return Some(Response::IsIntact(object.verify(content).is_ok()));
             }

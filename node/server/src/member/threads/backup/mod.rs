@@ -130,6 +130,7 @@ impl Backup {
             is_history_missing: status.is_history_missing,
             has_recent_loss: status.has_recent_loss,
             cannot_list: status.cannot_list,
+            has_gap: status.has_gap,
         })
     }
 }
@@ -317,7 +318,13 @@ impl BackupThread {
             Slot::Archiver(Lane::Log | Lane::Base) | Slot::Job(Job::Backlog) => "archive to",
             Slot::Archiver(Lane::Retention)
             | Slot::Job(
-                Job::Presence | Job::CrashLoop | Job::Survey | Job::BaseCheck | Job::Gaps,
+                Job::Presence
+                | Job::CrashLoop
+                | Job::Survey
+                | Job::BaseCheck
+                | Job::Gaps
+                | Job::Scrub
+                | Job::Coverage,
             ) => "check or remove generations in",
             Slot::Archiver(Lane::Record) | Slot::Job(Job::State) => "record what is archived in",
             Slot::Job(Job::Spool) => "use the data directory for the entries that wait for",
