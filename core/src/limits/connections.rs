@@ -114,6 +114,13 @@ impl Shares {
         self.store - self.store / 4 - self.table_reads()
     }
 
+    /// Whether all tables stay open. With so many descriptors, clients leave enough for any store.
+    #[must_use]
+    pub const fn keeps_tables_open(self) -> bool {
+        const AMPLE: usize = 8192;
+        self.clients >= AMPLE
+    }
+
     fn divide(limit: usize) -> Self {
         let rest = limit.saturating_sub(RESERVED);
         let store = (rest / 4).clamp(STORE.0, STORE.1);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -39,6 +39,11 @@ impl Disk {
 
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Whether another process has deleted one of the open files.
+    pub(crate) fn has_deleted_file(&self) -> bool {
+        self.open.values().any(|file| file.metadata().is_ok_and(|it| it.nlink() == 0))
     }
 
     /// Executes one operation. When it returns, a sync is durable.

@@ -22,6 +22,9 @@ fn a_sole_voter_rejects_writes_and_serves_a_backup() {
         assert_eq!(code, Some(0), "{line}: {text}");
     }
     fs::remove_dir_all(&member.data).unwrap();
+    // Its flush makes fjall's worker exit.
+    let (code, error) = ctl(&member, "defrag --command-timeout=1h");
+    assert_eq!(code, Some(1), "{error}");
     wait("the error", || member.log().contains("was deleted or moved").then_some(()));
     let (code, error) = ctl(&member, "put k lost");
     assert!(code == Some(1) && error.contains("snapshot save"), "{error}");
@@ -52,18 +55,17 @@ async fn any_other_member_exits_and_returns_with_its_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg(target_os = "linux")]
 async fn a_sole_voter_outlives_the_writes_that_fail_before_it_notices() {
     let mut member = Server::single().with("--value-cache-bytes=1000000");
     member.run();
     let (client, value) = (member.client().await, "x".repeat(1 << 20));
-    // This fills several WAL segments, and a table that no client reads.
+    // This fills several WAL segments, and tables that no client reads.
     let mut acknowledged = 0;
     for _ in 0..40 {
         put_with_retry(&client, &format!("key{acknowledged}"), &value).await;
         acknowledged += 1;
     }
-    wait("an open table", || has_open_table(&member).then_some(()));
+    crate::ctl_revert::ctl(&member, "defrag --command-timeout=1h");
     fs::remove_dir_all(&member.data).unwrap();
     while client.put(&format!("key{acknowledged}"), &value).await.is_ok() {
         acknowledged += 1;
@@ -81,10 +83,31 @@ async fn a_sole_voter_outlives_the_writes_that_fail_before_it_notices() {
     }
 }
 
-#[cfg(target_os = "linux")]
-fn has_open_table(member: &Server) -> bool {
-    let files =
-        fs::read_dir(format!("/proc/{}/fd", member.pid().as_raw_nonzero())).unwrap().flatten();
-    let mut paths = files.filter_map(|file| fs::read_link(file.path()).ok());
-    paths.any(|path| path.parent().is_some_and(|parent| parent.ends_with("1/tables")))
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_directory_has_every_write_that_was_read() {
+    let archive = tempfile::NamedTempFile::new().unwrap();
+    // Nothing can be archived below a file, so the shutdown saves a backlog.
+    let url = format!("--backup-url={}/archive", archive.path().display());
+    let mut member = Server::single().with(&url);
+    member.run();
+    let (client, value) = (member.client().await, "x".repeat(1 << 20));
+    let mut number = 0;
+    let moved = member.data.with_extension("moved");
+    // The eighth value needs another WAL segment.
+    while client.put(&format!("key{number}"), &value).await.is_ok() {
+        number += 1;
+        if number == 7 {
+            fs::rename(&member.data, &moved).unwrap();
+        }
+    }
+    let last = format!("key{number}");
+    let was_read = client.get(&last).await.unwrap().is_some();
+    assert!(member.stop("TERM").success(), "{}", member.log());
+    assert!(!member.data.exists(), "the member has created the directory again");
+
+    fs::rename(&moved, &member.data).unwrap();
+    member.run();
+    let client = member.client().await;
+    assert!(client.get(&format!("key{}", number - 1)).await.unwrap().is_some());
+    assert!(!was_read || client.get(&last).await.unwrap().is_some());
 }

@@ -333,11 +333,13 @@ fn cached_tables() -> usize {
 }
 
 fn builder(path: &Path) -> DatabaseBuilder<Database> {
-    let files = cached_tables();
+    // Without a cache, each table is open from its creation, so a backup can still read it after the
+    // directory was deleted.
+    let files = (!descriptors::shares().keeps_tables_open()).then(cached_tables);
     Database::builder(path)
         .cache_size(CACHE)
         .worker_threads(1)
-        .max_cached_files(Some(files))
+        .max_cached_files(files)
         .journal_compression(CompressionType::None)
 }
 

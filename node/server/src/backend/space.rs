@@ -254,8 +254,13 @@ impl Space {
     }
 
     /// Waits for a running merge, and rejects later ones.
-    pub(crate) fn close(&self, reason: &str) {
-        self.tables.close(reason);
+    pub(crate) fn close(&self) {
+        self.tables.close();
+    }
+
+    /// See [`Tables::abandon`].
+    pub(crate) fn abandon(&self, reason: &'static str) {
+        self.tables.abandon(reason);
     }
 
     /// Whether clients should go to other members for now.

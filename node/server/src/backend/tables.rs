@@ -18,15 +18,14 @@
 //! Invariant: an open database is read only with `get` and `range`, which use the latest version.
 //! `iter`, `len` and fjall's snapshots may need a released one, so `clippy.toml` forbids them.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::sleep;
 
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Keyspace, SeqNo};
-use lsm_tree::{AnyTree, Table, TableId};
+use lsm_tree::{AnyTree, Table};
 use quorate_common::clock::TICK;
 use quorate_core::maintenance::EarlyMerge;
 use quorate_core::router::DiskSpace;
@@ -43,11 +42,13 @@ pub(crate) struct Tables {
     rows: Keyspace,
     /// Locked during a merge. Contains the reason once further merges are rejected.
     closed: Mutex<Option<String>>,
+    /// The reason why the directory is of no further use, although the member keeps running.
+    abandoned: OnceLock<&'static str>,
 }
 
 impl Tables {
     pub(super) fn new(path: PathBuf, rows: Keyspace) -> Self {
-        Self { path, rows, closed: Mutex::default() }
+        Self { path, rows, closed: Mutex::default(), abandoned: OnceLock::new() }
     }
 
     /// Returns the total size of the tables, which excludes recent writes that are only in a
@@ -65,6 +66,7 @@ impl Tables {
 
     /// Merges all tables of a running member. Returns their size before and after.
     pub(crate) fn merge(&self) -> Result<(u64, u64), StorageError> {
+        self.check_not_abandoned()?;
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(reason) = &*closed {
             return Err(StorageError::Failed(reason.clone()));
@@ -111,6 +113,7 @@ impl Tables {
 
     fn handle_failure(&self, error: &StorageError, closed: &mut Option<String>) {
         match error {
+            StorageError::Failed(_) if self.abandoned.get().is_some() => {}
             StorageError::Failed(_) => fail_write(&self.path, error),
             StorageError::Corrupt(what) => {
                 *closed = Some(format!(
@@ -128,6 +131,7 @@ impl Tables {
         self.rows.rotate_memtable()?;
         while self.rows.tree.sealed_memtable_count() > 0 {
             supervisor::check();
+            self.check_not_abandoned()?;
             sleep(TICK);
         }
         let before = self.bytes();
@@ -139,7 +143,7 @@ impl Tables {
 
     /// Waits for the merge that fjall's worker is running, if any.
     pub(crate) fn wait_for_worker(&self) {
-        while self.is_merging() {
+        while self.is_merging() && self.abandoned.get().is_none() {
             supervisor::check();
             sleep(TICK);
         }
@@ -152,20 +156,19 @@ impl Tables {
 
     /// Waits for a running merge, and rejects later ones. A merge needs fjall's worker and the data
     /// directory lock.
-    pub(crate) fn close(&self, reason: &str) {
-        *self.closed.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason.to_owned());
+    pub(crate) fn close(&self) {
+        *self.closed.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some("the member is shutting down".to_owned());
     }
 
-    /// Opens the tables that are not among the `opened` ones, and updates that set. fjall would open
-    /// each at its first read, which is too late for a backup after the directory was deleted.
-    pub(crate) fn open_new(&self, opened: &mut BTreeSet<TableId>) {
-        let earlier = std::mem::take(opened);
-        for table in self.rows.tree.current_version().iter_tables() {
-            // A client's read or a merge reports any error.
-            if earlier.contains(&table.id()) || matches!(table.iter().next(), Some(Ok(_))) {
-                opened.insert(table.id());
-            }
-        }
+    /// Fails full merges with this reason, including one that waits for fjall's worker. That exits
+    /// if the directory is lost.
+    pub(crate) fn abandon(&self, reason: &'static str) {
+        self.abandoned.get_or_init(|| reason);
+    }
+
+    fn check_not_abandoned(&self) -> Result<(), StorageError> {
+        self.abandoned.get().map_or(Ok(()), |reason| Err(StorageError::Failed((*reason).into())))
     }
 
     /// Frees the files and memory that only old versions refer to. Reads in progress keep what they

@@ -224,7 +224,7 @@ fn serve(
     });
     supervisor.result()?;
     cleanup.check();
-    member.space.close("the member is shutting down");
+    member.space.close();
     drop(threads);
     supervisor.join();
     tracing::info!("stopped");

@@ -265,7 +265,7 @@ fn tables_that_are_closed_are_not_merged() {
     let storage = Storage::open(directory.path()).unwrap();
     let tables = storage.tables();
     tables.merge().unwrap();
-    tables.close("the member is shutting down");
+    tables.close();
     assert!(tables.merge().unwrap_err().to_string().contains("the member is shutting down"));
 }
 

@@ -4,7 +4,6 @@
 //! disk, the write blocks forever without an error. The monitor detects that and stops the member.
 //! It also frees what the worker has replaced (`backend/tables.rs`).
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -182,12 +181,10 @@ impl StorageThread {
         let (path, database) = (self.storage.path.clone(), self.storage.database.clone());
         let (tables, member) = (self.storage.tables(), Arc::clone(&self.member));
         let thread = spawn("engine", move || {
-            let mut opened = BTreeSet::new();
             while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if member.lost_directory().is_some() {
                     break;
                 }
-                tables.open_new(&mut opened);
                 if let Err(error) = check_engine(&database, &tables) {
                     if member.outlives_failed_write() {
                         break;
@@ -198,7 +195,7 @@ impl StorageThread {
                 member.space.refresh_tables(|| member.store());
             }
             if let Some(reason) = member.lost_directory() {
-                member.space.close(reason);
+                member.space.abandon(reason);
             }
         });
         thread.unwrap_or_else(|error| fail_with(error));

@@ -141,6 +141,8 @@ impl Executor {
 
     fn write_spool(&self, file: SpoolFile, upload: &Upload) -> io::Result<()> {
         let directory = self.data_dir.join(SPOOL);
+        // A data directory that was moved must not reappear, or the next start would find it empty.
+        self.data_dir.join("member").metadata()?;
         make_directory(&directory)?;
         replace_file(&self.path_of(file), &directory.join(SPOOL_DRAFT), &upload.encode())
     }
