@@ -5,18 +5,19 @@
 //!                                                                 --> apply it to the backend
 //! ```
 //! A member serves [its own report](own_report) before it asks, and until it runs. So of two that are
-//! forced at the same time, at least one sees the other.
+//! forced at the same time, at least one sees the other. The one with the later log prevails.
 //!
 //! The WAL entry is the commit point. Every startup completes the remaining steps for such an
 //! entry, with or without the flag.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::directory::Operation;
 use super::markers::Markers;
-use super::members::{configured, replayed, unapplied};
+use super::members::{configured, find, replayed, unapplied};
 use super::report::{ErrorKind, Notice, StartError};
 use super::{PeerReport, Started};
 use crate::api::etcdserverpb::Member;
@@ -24,8 +25,13 @@ use crate::entry::Entry;
 use crate::quorum::majority;
 use crate::request;
 use crate::store::{FULL_BATCH_BYTES, Image, Store};
-use crate::types::{Index, NodeId};
+use crate::types::{Index, NodeId, Ticks};
 use crate::wal::Recovered;
+
+/// The pause before each round of requests, in which members that were started together come up.
+pub const ASK_DELAY: Ticks = Ticks::from_millis(1000);
+/// The rounds in which a member waits for others that are being forced to yield.
+const MAX_ROUNDS: u32 = 5;
 
 /// Whether the WAL has more than the bootstrap entry. Without that, a forced member would serve an
 /// empty keyspace under the cluster's ID, and remove the members that have the data.
@@ -39,46 +45,98 @@ pub(super) fn own_report(started: &Started) -> PeerReport {
     PeerReport {
         identity: wal.identity,
         process: started.roster.own.token,
-        leader: Some(wal.identity.member),
+        leader: None,
+        is_only_voter: false,
         last: wal.entries.last().map_or(wal.base, Entry::id),
         is_under_repair: false,
+        is_being_forced: true,
     }
 }
 
-/// Rejects the flag if the peers' `reports` show that it would lose their writes, or split a cluster
-/// that can still make progress.
-pub(super) fn check_peers(started: &Started, reports: &[PeerReport]) -> Result<(), StartError> {
-    let PeerReport { identity: own, last, .. } = own_report(started);
-    let mut voters = Vec::from_iter(started.members.iter().filter(|member| !member.is_learner));
-    let quorum = majority(voters.len());
-    let mut running_voters = 0;
-    for report in reports {
-        let peer = report.identity.member;
+/// What follows from one round of reports, unless they reject the flag.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    Force,
+    AskAgain,
+    /// This peer has become the only voter. The member must record that, or a crash loop would force
+    /// it as soon as that peer restarts.
+    RemovedBy(NodeId),
+}
+
+/// Asks the peers until it is clear whether the flag may take effect.
+#[derive(Debug, Default)]
+pub(super) struct PeerCheck {
+    /// The processes that were being forced in every round so far. They may have asked before this
+    /// member could respond. Any later one sees its report, and yields.
+    rivals: BTreeSet<u64>,
+    rounds: u32,
+}
+
+impl PeerCheck {
+    /// Evaluates one round of `reports`.
+    pub(super) fn on_reports(
+        &mut self,
+        started: &Started,
+        reports: &[PeerReport],
+    ) -> Result<Verdict, StartError> {
+        let own = own_report(started);
         // A peer under repair cannot lead, so the operator cannot choose it instead.
-        if report.identity.cluster != own.cluster || peer == own.member || report.is_under_repair {
-            continue;
+        let is_candidate = |report: &&PeerReport| {
+            report.identity.cluster == own.identity.cluster
+                && report.identity.member != own.identity.member
+                && !report.is_under_repair
+        };
+        let reports = Vec::from_iter(reports.iter().filter(is_candidate));
+        let is_voter = find(&started.members, own.identity.member).is_some_and(|it| !it.is_learner);
+        if is_voter && let Some(report) = reports.iter().find(|report| report.is_only_voter) {
+            return Ok(Verdict::RemovedBy(report.identity.member));
         }
-        if report.leader == Some(peer) {
-            return Err(not_forced(&format!(
-                "member {peer} is the leader, or was also started with that flag"
-            )));
+        for report in &reports {
+            check_peer(&own, report)?;
         }
-        // A peer may not have noticed yet that this member's previous process has exited.
-        if let Some(leader) = report.leader.filter(|leader| *leader != own.member) {
-            return Err(not_forced(&format!(
-                "member {peer} is running, and has the leader {leader}"
-            )));
+        check_quorum(started, &reports)?;
+
+        let forced = reports.iter().filter(|report| report.is_being_forced);
+        let mut rivals = BTreeSet::from_iter(forced.map(|report| report.process));
+        if self.rounds > 0 {
+            rivals.retain(|process| self.rivals.contains(process));
         }
-        if !last.is_as_recent_as(report.last) {
-            let theirs = report.last;
-            return Err(not_forced(&format!(
-                "member {peer} has a later Raft log, which ends at entry {theirs} instead of {last}"
-            )));
+        self.rivals = rivals;
+        self.rounds += 1;
+        if !self.rivals.is_empty() && self.rounds == MAX_ROUNDS {
+            return Err(not_forced("another member is also starting with that flag"));
         }
-        // A peer with several URLs reports several times.
-        running_voters += voters.extract_if(.., |voter| voter.id == peer.0).count();
+        Ok(if self.rivals.is_empty() { Verdict::Force } else { Verdict::AskAgain })
     }
-    if running_voters >= quorum {
+}
+
+/// Rejects the flag if it would lose the peer's writes, or split a cluster that makes progress.
+fn check_peer(own: &PeerReport, theirs: &PeerReport) -> Result<(), StartError> {
+    let peer = theirs.identity.member;
+    // A peer may not have noticed yet that this member's previous process has exited.
+    let leader = if theirs.is_only_voter { Some(peer) } else { theirs.leader };
+    if let Some(leader) = leader.filter(|leader| *leader != own.identity.member) {
+        return Err(not_forced(&format!("member {peer} is running, and has the leader {leader}")));
+    }
+    if !own.last.is_as_recent_as(theirs.last) {
+        return Err(not_forced(&format!(
+            "member {peer} has a later Raft log, which ends at entry {} instead of {}",
+            theirs.last, own.last
+        )));
+    }
+    // Between equal logs, the lower ID takes precedence.
+    if theirs.is_being_forced && theirs.last == own.last && peer < own.identity.member {
+        return Err(not_forced(&format!("member {peer} is also starting with that flag")));
+    }
+    Ok(())
+}
+
+fn check_quorum(started: &Started, reports: &[&PeerReport]) -> Result<(), StartError> {
+    let voters = Vec::from_iter(started.members.iter().filter(|member| !member.is_learner));
+    let is_running = |voter: &Member| {
+        reports.iter().any(|it| it.identity.member.0 == voter.id && !it.is_being_forced)
+    };
+    if voters.iter().filter(|voter| is_running(voter)).count() >= majority(voters.len()) {
         return Err(not_forced("a quorum of the other voters is running"));
     }
     Ok(())

@@ -63,6 +63,7 @@ use crate::types::{HardState, Index, LogId, Term};
 pub use admission::{Admission, AdmissionState, HandshakeError, LISTEN};
 pub use directory::{Area, BackendError, Directory, Keyspace, Operation};
 pub use download_progress::Download;
+pub use force::ASK_DELAY;
 pub use handshake::{Evidence, Hello};
 pub use identity_file::{FILE, Unreadable, read};
 pub use markers::Markers;

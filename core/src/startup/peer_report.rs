@@ -12,12 +12,16 @@ pub struct PeerReport {
     pub identity: Identity,
     /// The token of its [start](super::Start).
     pub process: u64,
-    /// The leader that it knows. That is itself if it leads, or is about to lead without its peers.
+    /// The leader that it knows, which may be itself.
     pub leader: Option<NodeId>,
+    /// See [`View::is_only_voter`].
+    pub is_only_voter: bool,
     /// Its last log entry.
     pub last: LogId,
     /// See [`View::is_under_repair`].
     pub is_under_repair: bool,
+    /// Whether it is starting with `--force-new-cluster`, which may yet be rejected.
+    pub is_being_forced: bool,
 }
 
 impl PeerReport {
@@ -27,9 +31,11 @@ impl PeerReport {
         own.joined.then_some(Self {
             identity: Identity { cluster, member: own.member },
             process: own.start.token,
-            leader: if view.is_only_voter { Some(own.member) } else { view.leader },
+            leader: view.leader,
+            is_only_voter: view.is_only_voter,
             last: view.last,
             is_under_repair: view.is_under_repair,
+            is_being_forced: false,
         })
     }
 }

@@ -10,7 +10,7 @@
 //! The driver calls [`Planner::step`] until it returns [`Step::Start`] or an error.
 //!
 //! Invariants:
-//! - A startup that is rejected changes no intact data.
+//! - A startup that is rejected changes no intact data. At most it records the rejection.
 //! - After a crash between any two operations, the next startup succeeds.
 
 use alloc::boxed::Box;
@@ -21,12 +21,13 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::directory::{Area, Directory, Keyspace, Operation};
+use super::force::Verdict;
 use super::markers::Markers;
 use super::report::{ErrorKind, Notice, StartError};
 use super::search::RunningCluster;
 use super::{
-    Bootstrap, FILE, Incarnation, LogLost, PeerReport, Roster, force, has_promised, members,
-    wal_repair,
+    Bootstrap, FILE, Incarnation, LogLost, PeerReport, RejectReason, Rejection, Roster, force,
+    has_promised, members, wal_repair,
 };
 use crate::api::etcdserverpb::Member;
 use crate::entry::Entry;
@@ -92,12 +93,12 @@ pub enum Step {
         /// What is wrong with the backend, if that is the reason.
         corruption: Option<String>,
     },
-    /// Request a report from each of the `peers`, briefly, and pass those that arrive to
-    /// [`Planner::peers_reported`].
+    /// After [`ASK_DELAY`](super::ASK_DELAY), request a report from each of the `peers`, briefly,
+    /// and pass those that arrive to [`Planner::peers_reported`].
     AskPeers {
         /// The other members.
         peers: Vec<Member>,
-        /// The report to serve from before the first request until the member runs.
+        /// The report to serve from now until the member runs.
         own: PeerReport,
     },
     /// The directory is ready. [`Admission`](super::Admission) decides when the member takes part.
@@ -148,6 +149,7 @@ pub struct Planner {
     resumed: Option<LogId>,
     cluster: Option<(Identity, RunningCluster)>,
     reports: Option<Vec<PeerReport>>,
+    peer_check: force::PeerCheck,
     ops: Vec<Operation>,
 }
 
@@ -162,6 +164,7 @@ enum Phase {
     RereadWal(Box<Started>),
     Finish(Box<Started>),
     Start(Box<Started>),
+    Fail(StartError),
 }
 
 /// The next phase, and what the driver must find out before it.
@@ -182,6 +185,7 @@ impl Planner {
             resumed: None,
             cluster: None,
             reports: None,
+            peer_check: force::PeerCheck::default(),
             ops,
         }
     }
@@ -207,6 +211,7 @@ impl Planner {
                 }
                 Phase::Finish(state) => self.finish(dir, state)?,
                 Phase::Start(state) => return Ok(Step::Start(state)),
+                Phase::Fail(error) => return Err(error),
             };
             self.phase = phase;
             if let Some(step) = step {
@@ -392,15 +397,22 @@ impl Planner {
         let admitted = state.store.version().admit(self.options.release);
         admitted.map_err(|error| ErrorKind::Version(error).because(error.to_string()))?;
         if self.forces() && force::has_data(&state.wal) && !self.options.force_without_peer_check {
-            let Some(reports) = &self.reports else {
-                let peers = state.members.iter().filter(|member| member.id != identity.member.0);
-                let ask = Step::AskPeers {
-                    peers: peers.cloned().collect(),
-                    own: force::own_report(&state),
-                };
-                return Ok((Phase::CheckMembers(state), Some(ask)));
+            let verdict = match self.reports.take() {
+                Some(reports) => self.peer_check.on_reports(&state, &reports)?,
+                None if state.members.len() == 1 => Verdict::Force,
+                None => Verdict::AskAgain,
             };
-            force::check_peers(&state, reports)?;
+            match verdict {
+                Verdict::Force => {}
+                Verdict::AskAgain => {
+                    let peers =
+                        state.members.iter().filter(|member| member.id != identity.member.0);
+                    let own = force::own_report(&state);
+                    let ask = Step::AskPeers { peers: peers.cloned().collect(), own };
+                    return Ok((Phase::CheckMembers(state), Some(ask)));
+                }
+                Verdict::RemovedBy(peer) => return Ok((self.record_removal(*state, peer), None)),
+            }
         }
         // Nothing after this point rejects the startup, so it may now change data.
         if state.wal.torn > 0 {
@@ -408,6 +420,16 @@ impl Planner {
         }
         self.write_wal(mem::take(&mut state.wal.repairs));
         Ok((Phase::Force(state), None))
+    }
+
+    /// Also uses up the flag, which would clear the record at the next start.
+    fn record_removal(&mut self, mut state: Started, by: NodeId) -> Phase {
+        let rejection = Rejection::new(by, RejectReason::Removed);
+        state.roster.rejection = Some(rejection);
+        let save = state.roster.save().into_iter().map(|op| Operation::File(Area::Member, op));
+        self.ops.extend(save);
+        self.markers.set_forced(true, &mut self.ops);
+        Phase::Fail(StartError::rejected(state.wal.identity.member, rejection))
     }
 
     /// A flag that stays in a unit file must not remove the members added since it took effect.

@@ -65,8 +65,8 @@ impl SeparationCheck {
         let is_twin = report.identity == self.identity && report.process != self.process;
         let is_separate = report.identity.cluster != self.identity.cluster || is_twin;
         // Two members that were forced during a partition never dial each other.
-        let has_other_leader = report.leader.is_some_and(|leader| leader != self.identity.member);
-        if !self.applies(store) {
+        let has_other_leader = report.leader.is_some_and(|it| it != self.identity.member);
+        if !self.applies(store) || report.is_being_forced {
             None
         } else if self.may_exit(store) {
             is_separate.then_some(Separation::Exit)

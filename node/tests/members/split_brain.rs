@@ -236,6 +236,24 @@ async fn at_most_one_of_the_members_that_are_forced_at_once_serves() {
 }
 
 #[test]
+fn a_member_that_was_rejected_beside_a_forced_one_stays_rejected() {
+    let mut members = started(&[]);
+    members.iter_mut().for_each(Server::kill);
+    let mut members = Vec::from_iter(members.into_iter().map(|it| it.with("--force-new-cluster")));
+    members[0].run();
+    for is_forced_down in [false, true] {
+        if is_forced_down {
+            members[0].kill();
+        }
+        let (code, error) = members[1].run_expecting_failure();
+        assert!(code == Some(1) && error.contains("another member was forced"), "{error}");
+        assert!(error.contains("First save its data: `quorate utl snapshot save"), "{error}");
+    }
+    fs::remove_file(members[1].data.join("member/forced")).unwrap();
+    members[1].run();
+}
+
+#[test]
 fn members_that_were_forced_in_turn_report_each_other() {
     let mut members = started(&[]);
     members.iter_mut().for_each(Server::kill);

@@ -71,6 +71,24 @@ impl Advice {
         )
     }
 
+    /// Explains why `--force-new-cluster` has no effect on a removed member. A removal that a peer
+    /// has reported can be overruled, unlike one that the member has applied.
+    pub(crate) fn removed_before_forcing(&self, can_overrule: bool) -> String {
+        let Self { root, member, .. } = self;
+        let force = if can_overrule {
+            format!(", or delete member/forced in {root} and force this member again")
+        } else {
+            String::new()
+        };
+        format!(
+            "--force-new-cluster is rejected: member {member} was removed from its cluster, for \
+             example because another member was forced. First save its data: {}. If that cluster is \
+             lost too, restore FILE{force}. To rejoin it instead, remove the flag: {}",
+            self.save(),
+            self.add()
+        )
+    }
+
     /// Explains how to salvage a corrupted directory.
     pub(crate) fn salvage(&self) -> String {
         self.restore(&format!("--salvage {}", self.directories()))

@@ -4,7 +4,8 @@
 //!   GET /quorate/report HTTP/1.1  -->  quorate-cluster: 7c21..    quorate-leader: 91bc..
 //!                                      quorate-from: 8e9e..       quorate-last-index: 2a
 //!                                      quorate-process: 4d02..    quorate-last-term: 3
-//!                                      quorate-under-repair: 0
+//!                                      quorate-under-repair: 0    quorate-being-forced: 0
+//!                                      quorate-only-voter: 0
 //! ```
 //! Releases before 0.7.0 do not serve this request.
 
@@ -36,6 +37,8 @@ const LEADER: HeaderName = HeaderName::from_static("quorate-leader");
 const LAST_INDEX: HeaderName = HeaderName::from_static("quorate-last-index");
 const LAST_TERM: HeaderName = HeaderName::from_static("quorate-last-term");
 const UNDER_REPAIR: HeaderName = HeaderName::from_static("quorate-under-repair");
+const ONLY_VOTER: HeaderName = HeaderName::from_static("quorate-only-voter");
+const BEING_FORCED: HeaderName = HeaderName::from_static("quorate-being-forced");
 
 /// A startup waits this long for peers that do not respond.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -58,6 +61,8 @@ pub(crate) fn encode(report: &PeerReport) -> Response<Body> {
         (LAST_INDEX, report.last.index.0),
         (LAST_TERM, report.last.term.0),
         (UNDER_REPAIR, report.is_under_repair.into()),
+        (ONLY_VOTER, report.is_only_voter.into()),
+        (BEING_FORCED, report.is_being_forced.into()),
     ];
     let mut response = Response::new(Body::empty());
     for (name, number) in numbers.into_iter().chain(report.leader.map(|id| (LEADER, id.0))) {
@@ -86,5 +91,7 @@ fn parse(headers: &HeaderMap) -> Option<PeerReport> {
         leader: read(LEADER).map(NodeId),
         last: LogId { index: Index(read(LAST_INDEX)?), term: Term(read(LAST_TERM)?) },
         is_under_repair: read(UNDER_REPAIR)? != 0,
+        is_only_voter: read(ONLY_VOTER)? != 0,
+        is_being_forced: read(BEING_FORCED)? != 0,
     })
 }

@@ -12,7 +12,7 @@ mod corruption_check;
 mod directory_check;
 mod start_timeout;
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -127,7 +127,7 @@ fn serve(
         listeners,
         supervisor,
         migration: data.migration(),
-        own_report: Cell::default(),
+        own_report: RefCell::default(),
     };
     let load = || {
         let state = load_or_bootstrap(config, data, &others)?;

@@ -6,7 +6,9 @@ use std::{fs, io};
 use quorate_common::url::Url;
 use quorate_common::version;
 use quorate_core::migration::Status;
-use quorate_core::startup::{self, Incarnation, Options, Planner, StartError, Step};
+use quorate_core::startup::{
+    self, Incarnation, Options, Planner, RejectReason, Rejection, StartError, Step,
+};
 use quorate_core::store::Store;
 use quorate_core::wal::{self, Layout};
 
@@ -102,9 +104,7 @@ fn load(
             Step::AskPeers { peers, own } => {
                 let urls = peers.iter().flat_map(|peer| &peer.peer_ur_ls);
                 let urls: Vec<Url> = urls.filter_map(|url| url.parse().ok()).collect();
-                if !urls.is_empty() {
-                    cluster.serve_report(own)?;
-                }
+                cluster.announce(own)?;
                 let reports = cluster.ask(&urls)?.into_iter().map(|(_, report)| report);
                 planner.peers_reported(reports.collect());
             }
@@ -154,6 +154,12 @@ fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
     let is_unreadable = identity.is_err_and(|error| error.kind() != io::ErrorKind::NotFound);
     let kind = if is_unreadable { startup::ErrorKind::Io } else { error.kind };
     let alone = match kind {
+        startup::ErrorKind::Rejected(
+            member,
+            Rejection { by, reason: RejectReason::Removed, .. },
+        ) if config.force_new_cluster => {
+            return Advice::new(config, Some(member)).removed_before_forcing(by != member);
+        }
         startup::ErrorKind::Rejected(member, rejection) => {
             Advice::new(config, Some(member)).exit(rejection, None)
         }

@@ -1,13 +1,15 @@
 //! Lets startup query the peers before the member has connections to them.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::sync::Arc;
 
+use quorate_common::clock::TICK;
 use quorate_common::url::Url;
 use quorate_core::migration::Status;
-use quorate_core::startup::PeerReport;
+use quorate_core::startup::{ASK_DELAY, PeerReport};
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
+use tokio::time::sleep;
 
 use super::existing::{self, Joining};
 use super::waiting::{ReportGuard, StartupListeners};
@@ -33,8 +35,9 @@ pub(crate) trait ClusterLocator {
         None
     }
 
-    /// Serves this member's report on its peer port, until the member runs.
-    fn serve_report(&self, _own: PeerReport) -> Result<(), Error> {
+    /// Serves this member's report on its peer port until the member runs, and waits for
+    /// [`ASK_DELAY`].
+    fn announce(&self, _own: PeerReport) -> Result<(), Error> {
         Ok(())
     }
 
@@ -56,7 +59,7 @@ pub(crate) struct ConfiguredPeers<'a> {
     /// The record of a migration from etcd, which names peers that the flags may lack.
     pub migration: Option<&'a Status>,
     /// Keeps serving the report of a member that is being forced.
-    pub own_report: Cell<Option<ReportGuard>>,
+    pub own_report: RefCell<Option<ReportGuard>>,
 }
 
 impl ConfiguredPeers<'_> {
@@ -89,11 +92,17 @@ impl ClusterLocator for ConfiguredPeers<'_> {
         self.listeners.report_lookups()
     }
 
-    fn serve_report(&self, own: PeerReport) -> Result<(), Error> {
-        let waiting = Waiting::new("it is forcing a new cluster", Some(own.identity));
-        let port = StartingPort::new(Arc::clone(&waiting), PortKind::Peers(Some(own)));
-        self.own_report.set(Some(self.listeners.report_to_clients(&waiting, port)?));
-        Ok(())
+    fn announce(&self, own: PeerReport) -> Result<(), Error> {
+        let mut guard = self.own_report.borrow_mut();
+        if guard.is_none() {
+            let waiting = Waiting::new("it is forcing a new cluster", Some(own.identity));
+            let port = StartingPort::new(Arc::clone(&waiting), PortKind::Peers(Some(own)));
+            *guard = Some(self.listeners.report_to_clients(&waiting, port)?);
+        }
+        self.until_shutdown(async {
+            sleep(TICK * u32::try_from(ASK_DELAY.0).unwrap_or(u32::MAX)).await;
+            Ok(())
+        })
     }
 
     fn ask(&self, urls: &[Url]) -> Result<Vec<(Url, PeerReport)>, Error> {

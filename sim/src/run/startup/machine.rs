@@ -69,6 +69,7 @@ pub(super) struct Machine {
     pub trailing_entries: u64,
     /// What it reports while it is starting with `--force-new-cluster`.
     pub own_report: Option<PeerReport>,
+    is_about_to_ask: bool,
     /// Changes with each start.
     rng: KeyedRng,
 }
@@ -135,6 +136,7 @@ impl Machine {
             got_former_id: false,
             trailing_entries: 4,
             own_report: None,
+            is_about_to_ask: false,
             rng: KeyedRng::new(seed, "machine").of(index as u64),
         }
     }
@@ -152,6 +154,7 @@ impl Machine {
         self.kill();
         (self.role, self.rng) = (role, self.rng.named("start"));
         self.own_report = None;
+        self.is_about_to_ask = false;
         let mut options = Options::new(LAYOUT, Release::FIRST);
         options.joins_existing = self.flags.existing;
         options.names_peers = self.flags.initial != [self.index];
@@ -203,8 +206,10 @@ impl Machine {
                     planner.cluster_found(identity, cluster.clone());
                 }
                 Ok(Step::AskPeers { peers, own }) => {
-                    // The responses take a tick, in which other members may be forced too.
-                    if self.own_report.replace(own).is_none() {
+                    self.own_report = Some(own);
+                    // The delay takes one tick.
+                    self.is_about_to_ask = !self.is_about_to_ask;
+                    if self.is_about_to_ask {
                         return;
                     }
                     let reports = peers.iter().filter_map(|peer| running.get(&machine_of(peer)));

@@ -4,6 +4,7 @@
 
 use std::mem;
 
+use quorate_core::random::Random;
 use quorate_core::startup::ErrorKind;
 
 use super::cluster::{Check, Cluster};
@@ -104,9 +105,14 @@ pub(super) fn force_beside_quorum(cluster: &mut Cluster, at: usize, downtime: u6
     Ok(())
 }
 
-/// Stops the `members`, and forces all of them at once. At most one may serve. The operator then
+/// Stops the `members`, and forces them within a few ticks. Exactly one must serve. The operator then
 /// puts the earlier directories back.
-pub(super) fn force_all(cluster: &mut Cluster, members: &[usize]) -> Check {
+pub(super) fn force_all(
+    cluster: &mut Cluster,
+    members: &[usize],
+    voters: &[usize],
+    random: &mut Random,
+) -> Check {
     for at in members {
         rearm_force(cluster, *at)?;
     }
@@ -116,15 +122,25 @@ pub(super) fn force_all(cluster: &mut Cluster, members: &[usize]) -> Check {
         originals.push(machine.data.clone());
         machine.flags.force = true;
         machine.start(Role::Outsider);
+        cluster.pass(random.below(2))?;
     }
     cluster.pass(REACTION)?;
     let is_leader = |at: &&usize| cluster.machines[**at].member().is_some_and(Member::has_leader);
-    let leaders = members.iter().filter(is_leader).count();
-    if leaders > 1 {
-        let what = format!(
-            "split brain: {leaders} members that were forced at once serve; expected at most one"
-        );
+    let leaders = Vec::from_iter(members.iter().filter(is_leader).copied());
+    let [forced] = leaders[..] else {
+        let count = leaders.len();
+        let what = format!("{count} of the members that were forced at once serve; expected one");
         return Violation::of(Invariant::ElectionSafety, what);
+    };
+    // The other voters are in a crash loop, during which the forced member stops.
+    for is_forced_down in [false, true] {
+        if is_forced_down {
+            cluster.machines[forced].kill();
+        }
+        for at in voters.iter().filter(|at| **at != forced) {
+            cluster.machines[*at].start(Role::Stale);
+        }
+        cluster.pass(REACTION / 2)?;
     }
     for (at, data) in members.iter().zip(originals) {
         let machine = &mut cluster.machines[*at];

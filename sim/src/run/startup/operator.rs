@@ -160,7 +160,8 @@ impl Operator {
             }
             (Action::ForceAll, _) => {
                 let members = self.machines_in_use();
-                mistakes::force_all(&mut self.cluster, &members)?;
+                let voters = Vec::from_iter(self.voters().map(|(at, _)| *at));
+                mistakes::force_all(&mut self.cluster, &members, &voters, &mut self.random)?;
                 self.settle(None)
             }
             (Action::LateFlags, _) => self.late_flags(at),
