@@ -31,8 +31,6 @@ use super::print::Printer;
 use super::program::{Failed, Running};
 use super::settings::Settings;
 
-const KEY_VARIABLE: &str = "ETCD_LOCK_KEY";
-
 /// The flags of `lock`.
 #[derive(Args)]
 pub(crate) struct Flags {
@@ -115,7 +113,7 @@ async fn supervise(
         biased;
         loss = &mut lost => {
             log("warn", "the lock is lost: terminating the command");
-            running.terminate([KEY_VARIABLE.as_bytes(), b"=", &contender.key].concat()).await;
+            running.terminate().await;
             return Err(lost_while_running(loss));
         }
         result = running.wait() => result,
@@ -160,7 +158,7 @@ fn command(name: &[u8], args: &[Vec<u8>], contender: &Contender<'_>, revision: i
     command
         .args(args.iter().map(|arg| word(arg)))
         .stdin(Stdio::null())
-        .env(KEY_VARIABLE, word(&contender.key))
+        .env("ETCD_LOCK_KEY", word(&contender.key))
         .env("ETCD_LOCK_REV", revision.to_string());
     command
 }

@@ -3,8 +3,6 @@
 //! A process group of its own would be simpler. But the command could then not use the terminal,
 //! and would miss the signals that a terminal or a supervisor sends to our group.
 //!
-//! A descendant whose parent has exited is recognized by a variable in its environment.
-//!
 //! Without `/proc`, as on macOS, only the process itself is found.
 
 use std::fs;
@@ -13,10 +11,10 @@ use rustix::process::{Pid, Signal, getpid, kill_process, test_kill_process};
 
 /// The running processes of a command.
 pub(crate) struct ProcessTree {
-    /// The command's own process comes first, and its children before theirs.
+    /// Each after its parent.
     pids: Vec<Pid>,
-    /// The `NAME=value` that only these processes inherit.
-    variable: Vec<u8>,
+    /// The descendants that this process had before the command, as after `job & exec ...`.
+    unrelated: Vec<Pid>,
 }
 
 struct Process {
@@ -25,11 +23,20 @@ struct Process {
 }
 
 impl ProcessTree {
-    /// Finds `root` and its descendants.
-    pub(crate) fn of(root: Pid, variable: Vec<u8>) -> Self {
-        let mut tree = Self { pids: vec![root], variable };
-        tree.refresh();
-        tree
+    /// Call it before the command starts. This process then adopts the descendants whose parents
+    /// exit, and must wait for them.
+    pub(crate) fn new() -> Self {
+        // If this fails, they go to init, and are not found.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::set_child_subreaper(Some(getpid()));
+        let mut earlier = Self { pids: Vec::new(), unrelated: Vec::new() };
+        earlier.refresh();
+        Self { pids: Vec::new(), unrelated: earlier.pids }
+    }
+
+    /// Adds the command's own process.
+    pub(crate) fn add(&mut self, pid: Pid) {
+        self.pids.push(pid);
     }
 
     /// Removes the processes that have exited, and adds new ones.
@@ -38,24 +45,19 @@ impl ProcessTree {
             return self.pids.retain(|pid| test_kill_process(*pid).is_ok());
         };
         self.pids.retain(|pid| all.iter().any(|process| process.pid == *pid));
-        self.add_children(&all);
-        for process in &all {
-            if !self.pids.contains(&process.pid) && has_variable(process.pid, &self.variable) {
-                self.pids.push(process.pid);
-            }
-        }
-        self.add_children(&all);
-    }
-
-    fn add_children(&mut self, all: &[Process]) {
+        self.add_children(getpid(), &all);
         let mut next = 0;
         while let Some(parent) = self.pids.get(next).copied() {
-            for process in all {
-                if process.parent == Some(parent) && !self.pids.contains(&process.pid) {
-                    self.pids.push(process.pid);
-                }
-            }
+            self.add_children(parent, &all);
             next += 1;
+        }
+    }
+
+    fn add_children(&mut self, parent: Pid, all: &[Process]) {
+        for Process { pid, .. } in all.iter().filter(|process| process.parent == Some(parent)) {
+            if !self.pids.contains(pid) && !self.unrelated.contains(pid) {
+                self.pids.push(*pid);
+            }
         }
     }
 
@@ -91,12 +93,6 @@ fn running_process(pid: Pid) -> Option<Process> {
     let is_zombie = fields.next()? == "Z";
     let parent = parse_pid(fields.next()?);
     (!is_zombie).then_some(Process { pid, parent })
-}
-
-/// Another user's environment is unreadable.
-fn has_variable(pid: Pid, variable: &[u8]) -> bool {
-    let environment = fs::read(format!("/proc/{}/environ", pid.as_raw_nonzero()));
-    environment.is_ok_and(|all| all.split(|byte| *byte == 0).any(|it| it == variable))
 }
 
 fn parse_pid(text: &str) -> Option<Pid> {

@@ -4,12 +4,13 @@ use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use quorate_common::go;
-use rustix::process::{Pid, Signal};
-use tokio::task::JoinHandle;
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitOptions, wait};
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
 use super::process_tree::ProcessTree;
 
@@ -27,46 +28,41 @@ pub(crate) struct Failed {
     pub reason: String,
 }
 
-/// A child process.
+/// A child process that can be terminated with all its descendants. There can be only one at a time,
+/// because it waits for every child of this process.
 pub(crate) struct Running {
-    pid: Pid,
+    tree: ProcessTree,
     status: JoinHandle<io::Result<ExitStatus>>,
 }
 
 /// Runs a command to completion, without blocking the runtime.
 pub(crate) async fn run(command: Command) -> Result<(), Failed> {
-    Running::start(command)?.wait().await
+    let mut child = spawn(command)?;
+    result_of(spawn_blocking(move || child.wait()).await)
 }
 
 impl Running {
     /// Starts a command.
-    pub(crate) fn start(mut command: Command) -> Result<Self, Failed> {
-        let mut child = command.spawn().map_err(|error| Failed {
-            code: None,
-            reason: not_started(command.get_program(), &error),
-        })?;
-        let pid = Pid::from_child(&child);
-        Ok(Self { pid, status: tokio::task::spawn_blocking(move || child.wait()) })
+    pub(crate) fn start(command: Command) -> Result<Self, Failed> {
+        let mut tree = ProcessTree::new();
+        let pid = Pid::from_child(&spawn(command)?);
+        tree.add(pid);
+        Ok(Self { tree, status: spawn_blocking(move || reap_until(pid)) })
     }
 
     /// Waits until the process exits. This is cancel safe.
     pub(crate) async fn wait(&mut self) -> Result<(), Failed> {
-        let reason = match (&mut self.status).await {
-            Ok(Ok(status)) if status.success() => return Ok(()),
-            Ok(Ok(status)) => return Err(exit_failure(status)),
-            Ok(Err(reason)) => reason.to_string(),
-            Err(reason) => reason.to_string(),
-        };
-        Err(Failed { code: None, reason })
+        result_of((&mut self.status).await)
     }
 
     /// Sends SIGTERM to the process and its descendants, and waits for them. Those that outlast the
-    /// grace period get SIGKILL. `variable` is a `NAME=value` that no other process has.
-    pub(crate) async fn terminate(self, variable: Vec<u8>) {
+    /// grace period get SIGKILL.
+    pub(crate) async fn terminate(self) {
         if self.status.is_finished() {
             return;
         }
-        let mut tree = ProcessTree::of(self.pid, variable);
+        let mut tree = self.tree;
+        tree.refresh();
         tree.signal(Signal::TERM);
         let start = Instant::now();
         while !tree.is_empty() {
@@ -77,6 +73,32 @@ impl Running {
             tree.refresh();
         }
     }
+}
+
+fn spawn(mut command: Command) -> Result<Child, Failed> {
+    let child = command.spawn();
+    child.map_err(|error| Failed { code: None, reason: not_started(command.get_program(), &error) })
+}
+
+/// Waits for the child `pid`. Adopted processes that exit meanwhile would otherwise stay as zombies.
+fn reap_until(pid: Pid) -> io::Result<ExitStatus> {
+    loop {
+        if let Some((exited, status)) = retry_on_intr(|| wait(WaitOptions::empty()))?
+            && exited == pid
+        {
+            return Ok(ExitStatus::from_raw(status.as_raw()));
+        }
+    }
+}
+
+fn result_of(waited: Result<io::Result<ExitStatus>, JoinError>) -> Result<(), Failed> {
+    let reason = match waited {
+        Ok(Ok(status)) if status.success() => return Ok(()),
+        Ok(Ok(status)) => return Err(exit_failure(status)),
+        Ok(Err(reason)) => reason.to_string(),
+        Err(reason) => reason.to_string(),
+    };
+    Err(Failed { code: None, reason })
 }
 
 fn exit_failure(status: ExitStatus) -> Failed {
