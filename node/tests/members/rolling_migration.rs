@@ -311,6 +311,8 @@ fn v2_keys_block_a_migration_until_they_are_deleted_or_given_up() {
         for (requests, has_keys) in [
             (&["PUT /v2/keys/a/b?value=1", "DELETE /v2/keys/a/b"][..], false),
             (&["PUT /v2/keys/c?value=1&prevExist=true", "PUT /v2/keys/c?prevValue=1"], false),
+            (&["PUT /v2/keys/c?value=1&prevExist=false&prevValue=2"], true),
+            (&["DELETE /v2/keys/c"], false),
             (&["POST /v2/keys/queue?value=1", "DELETE /v2/keys/queue?recursive=true"], false),
             (
                 &[

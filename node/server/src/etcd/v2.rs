@@ -27,8 +27,8 @@ pub(crate) struct Request {
     previous_value: Bytes,
     #[prost(uint64, tag = "7")]
     previous_index: u64,
-    #[prost(bool, tag = "8")]
-    must_exist: bool,
+    #[prost(bool, optional, tag = "8")]
+    previous_exists: Option<bool>,
     #[prost(bool, tag = "12")]
     is_recursive: bool,
 }
@@ -106,9 +106,10 @@ fn add_keys(node: &Value, path: &str, keys: &mut BTreeSet<String>) {
 fn track_keys(request: &Request, keys: &mut BTreeSet<String>) {
     let path = String::from_utf8_lossy(&request.path).into_owned();
     let is_conditional = !request.previous_value.is_empty() || request.previous_index != 0;
+    // With prevExist=false, etcd ignores the other conditions.
+    let needs_key = request.previous_exists.unwrap_or(is_conditional);
     match &*request.method {
-        // Any other PUT fails unless the key exists.
-        b"PUT" if !request.is_directory && !is_conditional && !request.must_exist => {
+        b"PUT" if !request.is_directory && !needs_key => {
             keys.insert(path);
         }
         // etcd chooses the key's name.
