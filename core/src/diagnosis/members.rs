@@ -252,12 +252,12 @@ fn backup(own: &Observation) -> Option<Finding> {
         "cannot list its backups".into()
     } else if backup.is_history_missing {
         "does not find its earlier backups".into()
+    } else if backup.has_gap {
+        let text = "has found a gap in the archive within the retention period; run `utl archive \
+                    verify` to see which revisions cannot be restored";
+        return Some((Kind::Backup, text.into()));
     } else if backup.has_recent_loss {
         "has found a missing or corrupted object in its backups within the last hour".into()
-    } else if backup.has_gap {
-        let text = "has found a gap in the archive within the retention period; `utl archive verify` \
-                    names it, and pruning the generations before it accepts the loss";
-        return Some((Kind::Backup, text.into()));
     } else {
         return None;
     };

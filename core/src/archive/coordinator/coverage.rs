@@ -1,7 +1,7 @@
 //! Finds out whether the archive as a whole has a gap within the retention period.
 //!
-//! What one member has skipped or lost, another may have archived. So after such an incident, the
-//! member lists all generations. It repeats that for as long as it finds a gap.
+//! What one member has skipped or lost, another may have archived. So at startup and after
+//! such an incident, the member lists all generations. It repeats that for as long as it finds a gap.
 //!
 //! Invariant: a gap is reported only if two searches in a row have found it. The first may be ahead
 //! of another member's uploads.
@@ -39,10 +39,8 @@ struct Search {
 }
 
 impl Coverage {
-    pub(crate) fn new(cx: &Context, now: Now) -> Self {
-        let has_skipped = cx.state.joints.iter().any(|joint| joint.skipped > Some(0));
-        let due = (has_skipped || cx.state.loss_ms.is_some()).then_some(now.monotonic);
-        Self { due, ..Self::default() }
+    pub(crate) fn new(now: Now) -> Self {
+        Self { due: Some(now.monotonic), ..Self::default() }
     }
 
     pub(crate) fn has_gap(&self, cx: &Context, now: Now) -> bool {

@@ -177,7 +177,7 @@ impl Coordinator {
             started: now.monotonic,
             survey: Survey::default(),
             scrub: Scrub::default(),
-            coverage: Coverage::new(&cx, now),
+            coverage: Coverage::new(now),
             listings: Listings::default(),
             // An upload without a response is retried after 10 s, and then with the full timeout.
             timeouts: [UploadTimeout::new(Duration::from_millis(millis(cx.minute() / 6))); 4],

@@ -156,6 +156,8 @@ fn a_gap_is_reported_until_it_expires_or_is_pruned() {
             assert!(machine.status().has_gap);
             machine.wait(600);
             assert!(machine.status().has_gap);
+            // A new data directory knows of no gap.
+            machine.state = None;
             machine.crash();
         }
         machine.wait(15);

@@ -47,7 +47,8 @@ pub(crate) fn verify(
     if !gaps.is_empty() {
         return Err(failed(format!(
             "gaps in the archive: {}; to accept the loss, remove the generations before them with \
-             `archive prune --generation`, or wait until those expire",
+             `archive prune --generation`. A former member's generations never expire, so a gap \
+             follows them in time; `archive prune` removes those that no retention period needs",
             gaps.len()
         )));
     }
