@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -41,9 +42,16 @@ impl Disk {
         &self.directory
     }
 
-    /// Whether another process has deleted one of the open files.
-    pub(crate) fn has_deleted_file(&self) -> bool {
-        self.open.values().any(|file| file.metadata().is_ok_and(|it| it.nlink() == 0))
+    /// Continues in the directory that now contains the open files. Returns whether that has another
+    /// path, which only `/proc` can tell.
+    pub(crate) fn follow_move(&mut self) -> bool {
+        let path_of =
+            |file: &File| fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok();
+        let existing = self.open.values().filter_map(path_of).find(|path| path.exists());
+        let Some(directory) = existing.as_deref().and_then(Path::parent) else { return false };
+        let has_moved = !self.directory.canonicalize().is_ok_and(|own| own == directory);
+        self.directory = directory.to_owned();
+        has_moved
     }
 
     /// Executes one operation. When it returns, a sync is durable.

@@ -84,6 +84,7 @@ async fn a_sole_voter_outlives_the_writes_that_fail_before_it_notices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(target_os = "linux")]
 async fn a_moved_directory_has_every_write_that_was_read() {
     let archive = tempfile::NamedTempFile::new().unwrap();
     // Nothing can be archived below a file, so the shutdown saves a backlog.
@@ -100,6 +101,7 @@ async fn a_moved_directory_has_every_write_that_was_read() {
             fs::rename(&member.data, &moved).unwrap();
         }
     }
+    wait("the error", || member.log().contains("was deleted or moved").then_some(()));
     let last = format!("key{number}");
     let was_read = client.get(&last).await.unwrap().is_some();
     assert!(member.stop("TERM").success(), "{}", member.log());

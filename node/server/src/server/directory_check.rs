@@ -28,8 +28,8 @@ pub(crate) async fn check_directories(member: Arc<Member>, directories: Vec<Open
                     return tracing::error!(
                         "{path} was deleted or moved, so this member now rejects writes. It is the \
                          sole voter, and may have the last copy of the data: do not stop it before \
-                         you have run `quorate ctl snapshot save FILE`. Then stop it, and move the \
-                         directory back or restore FILE"
+                         you have run `quorate ctl snapshot save FILE`. Then stop it, and restore FILE. \
+                         A directory that was only renamed, within one file system, can be moved back instead"
                     );
                 }
                 DirectoryState::Lost => fail(

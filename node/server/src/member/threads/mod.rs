@@ -226,7 +226,8 @@ impl Parts {
         let preallocator = Preallocator::start(disk.directory(), share())?;
         let (log, member) = (Arc::clone(&writes), share());
         let closer = Closer::start()?;
-        let wal = WalThread { wal, disk, preallocator, closer, writes: log, member, loss: None };
+        let wal =
+            WalThread { wal, disk, preallocator, closer, writes: log, member, is_deleted: false };
         let next = Downstream { writes, apply: ApplyHandle::new(&apply), orders };
         let driver = Driver::new(id, consensus, next, Arc::clone(peers), heartbeat);
         let member = share();

@@ -32,18 +32,9 @@ pub(crate) struct WalThread {
     pub writes: Arc<Inbox<Write>>,
     /// The member whose inbox gets the receipts.
     pub member: Arc<Member>,
-    /// Set once an operation has failed in a lost directory. Later ones are skipped.
-    pub loss: Option<Loss>,
-}
-
-/// What has happened to the WAL of a sole voter.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Loss {
-    /// It may be moved back, so entries that it lacks must not commit.
-    Moved,
-    /// Only a backup can save the data, and that may need a login, which is an entry. So writes
-    /// still get their receipts. The member acknowledges no other entry.
-    Deleted,
+    /// Whether an operation has failed in a deleted directory. Later ones are skipped, so that a login
+    /// for the last backup can still commit. The member acknowledges no other entry.
+    pub is_deleted: bool,
 }
 
 impl WalThread {
@@ -63,9 +54,7 @@ impl WalThread {
             if let Some(job) = self.wal.preallocate(&receipt) {
                 self.preallocator.submit(job);
             }
-            if self.loss != Some(Loss::Moved) {
-                self.member.push_input(Input::Persisted(receipt));
-            }
+            self.member.push_input(Input::Persisted(receipt));
             // Remove old segments after the receipt, so that they do not delay it.
             for op in removals {
                 let removed = self.disk.open_removed_by(&op);
@@ -93,14 +82,14 @@ impl WalThread {
 
     fn execute(&mut self, op: &FileOp) {
         supervisor::check();
-        if self.loss.is_some() {
+        if self.is_deleted {
             return;
         }
         let begin = Instant::now();
         if let Err(error) = self.disk.execute(op) {
             if self.member.outlives_failed_write() {
-                self.loss =
-                    Some(if self.disk.has_deleted_file() { Loss::Deleted } else { Loss::Moved });
+                // A directory that is moved back must have every entry that was applied.
+                self.is_deleted = !(self.disk.follow_move() && self.disk.execute(op).is_ok());
                 return;
             }
             let message = format!("{error}; exiting because the WAL cannot be persisted");
