@@ -66,7 +66,7 @@ pub enum HandshakeError {
 /// The admission of one process.
 #[derive(Debug)]
 pub struct Admission {
-    identity: Identity,
+    pub(super) identity: Identity,
     state: AdmissionState,
     listen: Ticks,
     roster: Roster,
@@ -77,7 +77,7 @@ pub struct Admission {
     members: BTreeSet<NodeId>,
     /// If this member started as the sole voter: earlier voters whose removal it had not applied.
     former_voters: Option<BTreeSet<NodeId>>,
-    cut_off: BTreeSet<NodeId>,
+    pub(super) cut_off: BTreeSet<NodeId>,
     has_data: bool,
     /// The members that dispute this directory; `None` once any peer has accepted it.
     objectors: Option<BTreeSet<NodeId>>,

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use super::directory::Operation;
 use super::markers::Markers;
-use super::members::{configured, find, replayed, unapplied};
+use super::members::{configured, replayed, unapplied};
 use super::report::{ErrorKind, Notice, StartError};
 use super::{PeerReport, Started};
 use crate::api::etcdserverpb::Member;
@@ -46,7 +46,7 @@ pub(super) fn own_report(started: &Started) -> PeerReport {
         identity: wal.identity,
         process: started.roster.own.token,
         leader: None,
-        is_only_voter: false,
+        cut_off: BTreeSet::new(),
         last: wal.entries.last().map_or(wal.base, Entry::id),
         is_under_repair: false,
         is_being_forced: true,
@@ -58,8 +58,8 @@ pub(super) fn own_report(started: &Started) -> PeerReport {
 pub(super) enum Verdict {
     Force,
     AskAgain,
-    /// This peer has become the only voter. The member must record that, or a crash loop would force
-    /// it as soon as that peer restarts.
+    /// This peer was forced, and has removed the member. The member must record that, or a crash
+    /// loop would force it as soon as that peer restarts.
     RemovedBy(NodeId),
 }
 
@@ -87,8 +87,7 @@ impl PeerCheck {
                 && !report.is_under_repair
         };
         let reports = Vec::from_iter(reports.iter().filter(is_candidate));
-        let is_voter = find(&started.members, own.identity.member).is_some_and(|it| !it.is_learner);
-        if is_voter && let Some(report) = reports.iter().find(|report| report.is_only_voter) {
+        if let Some(report) = reports.iter().find(|it| it.cut_off.contains(&own.identity.member)) {
             return Ok(Verdict::RemovedBy(report.identity.member));
         }
         for report in &reports {
@@ -114,8 +113,7 @@ impl PeerCheck {
 fn check_peer(own: &PeerReport, theirs: &PeerReport) -> Result<(), StartError> {
     let peer = theirs.identity.member;
     // A peer may not have noticed yet that this member's previous process has exited.
-    let leader = if theirs.is_only_voter { Some(peer) } else { theirs.leader };
-    if let Some(leader) = leader.filter(|leader| *leader != own.identity.member) {
+    if let Some(leader) = theirs.leader.filter(|leader| *leader != own.identity.member) {
         return Err(not_forced(&format!("member {peer} is running, and has the leader {leader}")));
     }
     if !own.last.is_as_recent_as(theirs.last) {

@@ -1,21 +1,23 @@
 //! What a running member reports to a process that is not connected to it.
 
-use super::Introduction;
+use alloc::collections::BTreeSet;
+
+use super::Admission;
 use crate::member::View;
-use crate::types::{ClusterId, LogId, NodeId};
+use crate::types::{LogId, NodeId};
 use crate::wal::Identity;
 
 /// The state of the member at some peer URL. A member that does not respond is no evidence.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerReport {
     /// Its cluster and member IDs.
     pub identity: Identity,
     /// The token of its [start](super::Start).
     pub process: u64,
-    /// The leader that it knows, which may be itself.
+    /// The leader that it knows. That is itself if it leads, or is the only voter.
     pub leader: Option<NodeId>,
-    /// See [`View::is_only_voter`].
-    pub is_only_voter: bool,
+    /// The members that it has removed with `--force-new-cluster`.
+    pub cut_off: BTreeSet<NodeId>,
     /// Its last log entry.
     pub last: LogId,
     /// See [`View::is_under_repair`].
@@ -27,12 +29,13 @@ pub struct PeerReport {
 impl PeerReport {
     /// Returns a member's report, or `None` until it has joined its cluster.
     #[must_use]
-    pub fn of(cluster: ClusterId, own: &Introduction, view: &View) -> Option<Self> {
-        own.joined.then_some(Self {
-            identity: Identity { cluster, member: own.member },
+    pub fn of(admission: &Admission, view: &View) -> Option<Self> {
+        let own = admission.introduce();
+        own.joined.then(|| Self {
+            identity: admission.identity,
             process: own.start.token,
-            leader: view.leader,
-            is_only_voter: view.is_only_voter,
+            leader: if view.is_only_voter { Some(own.member) } else { view.leader },
+            cut_off: admission.cut_off.clone(),
             last: view.last,
             is_under_repair: view.is_under_repair,
             is_being_forced: false,

@@ -259,8 +259,11 @@ fn field(headers: &HeaderMap, name: &HeaderName) -> Result<u64, PeerRejection> {
 
 /// Parses a hexadecimal header. Returns `None` if it is missing or malformed.
 pub(crate) fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
-    let text = headers.get(name).and_then(|value| value.to_str().ok());
-    text.and_then(|text| u64::from_str_radix(text, 16).ok())
+    parse_number(headers.get(name)?)
+}
+
+pub(super) fn parse_number(value: &HeaderValue) -> Option<u64> {
+    u64::from_str_radix(value.to_str().ok()?, 16).ok()
 }
 
 pub(super) fn malformed(name: &HeaderName) -> PeerRejection {

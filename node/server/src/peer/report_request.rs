@@ -5,7 +5,7 @@
 //!                                      quorate-from: 8e9e..       quorate-last-index: 2a
 //!                                      quorate-process: 4d02..    quorate-last-term: 3
 //!                                      quorate-under-repair: 0    quorate-being-forced: 0
-//!                                      quorate-only-voter: 0
+//!                                      quorate-cut-off: 3f07..
 //! ```
 //! Releases before 0.7.0 do not serve this request.
 
@@ -21,7 +21,7 @@ use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
 use quorate_core::wal::Identity;
 use tonic::body::Body;
 
-use super::handshake::number;
+use super::handshake::{number, parse_number};
 use super::http_request;
 use crate::link::Dialer;
 use crate::member::Member;
@@ -37,7 +37,8 @@ const LEADER: HeaderName = HeaderName::from_static("quorate-leader");
 const LAST_INDEX: HeaderName = HeaderName::from_static("quorate-last-index");
 const LAST_TERM: HeaderName = HeaderName::from_static("quorate-last-term");
 const UNDER_REPAIR: HeaderName = HeaderName::from_static("quorate-under-repair");
-const ONLY_VOTER: HeaderName = HeaderName::from_static("quorate-only-voter");
+/// Repeated for each member.
+const CUT_OFF: HeaderName = HeaderName::from_static("quorate-cut-off");
 const BEING_FORCED: HeaderName = HeaderName::from_static("quorate-being-forced");
 
 /// A startup waits this long for peers that do not respond.
@@ -45,8 +46,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves this member's report to any client of the peer port.
 pub(crate) fn respond(member: &Member) -> Response<Body> {
-    let (own, view) = (member.directory.introduce(), member.status.view());
-    match PeerReport::of(member.identity.cluster, &own, &view) {
+    let view = member.status.view();
+    match member.directory.with(|admission| PeerReport::of(admission, &view)) {
         Some(report) => encode(&report),
         None => unavailable("this member has not joined its cluster yet".to_owned()),
     }
@@ -61,13 +62,14 @@ pub(crate) fn encode(report: &PeerReport) -> Response<Body> {
         (LAST_INDEX, report.last.index.0),
         (LAST_TERM, report.last.term.0),
         (UNDER_REPAIR, report.is_under_repair.into()),
-        (ONLY_VOTER, report.is_only_voter.into()),
         (BEING_FORCED, report.is_being_forced.into()),
     ];
     let mut response = Response::new(Body::empty());
-    for (name, number) in numbers.into_iter().chain(report.leader.map(|id| (LEADER, id.0))) {
+    let leader = report.leader.map(|id| (LEADER, id.0));
+    let cut_off = report.cut_off.iter().map(|id| (CUT_OFF, id.0));
+    for (name, number) in numbers.into_iter().chain(leader).chain(cut_off) {
         let value = HeaderValue::try_from(format!("{number:x}"));
-        response.headers_mut().insert(name, value.expect("hex digits are a valid header"));
+        response.headers_mut().append(name, value.expect("hex digits are a valid header"));
     }
     response
 }
@@ -91,7 +93,7 @@ fn parse(headers: &HeaderMap) -> Option<PeerReport> {
         leader: read(LEADER).map(NodeId),
         last: LogId { index: Index(read(LAST_INDEX)?), term: Term(read(LAST_TERM)?) },
         is_under_repair: read(UNDER_REPAIR)? != 0,
-        is_only_voter: read(ONLY_VOTER)? != 0,
+        cut_off: headers.get_all(CUT_OFF).iter().filter_map(parse_number).map(NodeId).collect(),
         is_being_forced: read(BEING_FORCED)? != 0,
     })
 }

@@ -47,7 +47,7 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 const MAX_HASHED_BYTES: usize = 64 << 10;
 
 /// The kind of traffic that a port serves.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PortKind {
     Clients,
     /// Metrics and health endpoints only.
@@ -79,13 +79,13 @@ impl Handler for StartingPort {
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, _: Flow) -> Self::Future {
         let (state, remote) = (Arc::clone(&self.0), Arc::clone(remote));
         Box::pin(async move {
-            Ok(match state.kind {
+            Ok(match &state.kind {
                 PortKind::Clients if is_grpc(request.headers()) => {
                     state.serve_grpc(request, &remote).await
                 }
                 PortKind::Clients | PortKind::Metrics => state.serve_http(&request),
                 PortKind::Peers(Some(report)) if request.uri().path() == report_request::PATH => {
-                    report_request::encode(&report)
+                    report_request::encode(report)
                 }
                 PortKind::Peers(_) => unavailable(state.waiting.reason()),
             })

@@ -121,10 +121,10 @@ impl Cluster {
     /// The report that the process at `from` gets at the peer URL of machine `to`.
     fn report(&self, from: usize, to: usize) -> Option<PeerReport> {
         if matches!(self.machines[to].process, Process::Starting(_)) && self.has_route(from, to) {
-            return self.machines[to].own_report;
+            return self.machines[to].own_report.clone();
         }
         let peer = self.reachable(from, to)?;
-        PeerReport::of(peer.identity.cluster, &peer.admission.introduce(), &peer.consensus.view())
+        PeerReport::of(&peer.admission, &peer.consensus.view())
     }
 
     fn continue_startup(&mut self, at: usize) {

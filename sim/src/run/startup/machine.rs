@@ -213,7 +213,7 @@ impl Machine {
                         return;
                     }
                     let reports = peers.iter().filter_map(|peer| running.get(&machine_of(peer)));
-                    planner.peers_reported(reports.copied().collect());
+                    planner.peers_reported(reports.cloned().collect());
                 }
                 Ok(Step::Start(started)) => {
                     self.got_former_id &=
