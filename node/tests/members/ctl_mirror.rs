@@ -247,3 +247,16 @@ fn a_mirror_of_quiet_keys_outlasts_a_compaction_and_a_time_without_a_leader() {
     });
     wait("its copy", || (ctl(&to, "get a/1") == "a/1\nnew\n").then_some(()));
 }
+
+#[test]
+fn pruning_never_deletes_the_source() {
+    let ((_source, from), (_copy, to)) = (quorate(), quorate());
+    ctl(&from, "put app/v2/k value");
+    let flags = "--prefix app/v2/ --dest-prefix app/ --prune";
+    let (code, error) =
+        run_to_exit(command(&QUORATE, &from, &format!("make-mirror {flags} {from}")));
+    assert!(code != Some(0) && error.contains("would delete the source's keys"), "{error}");
+    assert_eq!(ctl(&from, "get --prefix app/"), "app/v2/k\nvalue\n");
+    let _mirror = mirror(&QUORATE, &from, &format!("{flags} {to}"));
+    wait("the copy", || (ctl(&to, "get --prefix app/") == "app/k\nvalue\n").then_some(()));
+}

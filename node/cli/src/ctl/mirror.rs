@@ -37,7 +37,8 @@ use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
 use quorate_core::api::etcdserverpb::request_op::Request;
 use quorate_core::api::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
+    WatchCreateRequest,
 };
 use quorate_core::api::mvccpb::event::EventType;
 use quorate_core::api::mvccpb::{Event, KeyValue};
@@ -234,6 +235,7 @@ impl Mirror<'_> {
             };
             let page = kv::range(&self.source, request).await?;
             if revision == 0 {
+                self.check_prune(page.header).await?;
                 revision = client::revision(page.header);
             }
             for batch in batches(&page.kvs, self.max_txn_ops) {
@@ -249,6 +251,24 @@ impl Mirror<'_> {
             self.prune(dest_start, page_end.clone(), &page.kvs).await?;
             dest_start = page_end;
         }
+    }
+
+    /// Rejects a `--prune` that would delete the source's own keys, given a header of the source.
+    async fn check_prune(&self, source: Option<ResponseHeader>) -> Result<(), Failure> {
+        let contains_source =
+            self.prefix != self.dest_prefix && self.prefix.starts_with(self.dest_prefix);
+        if !self.prunes || !contains_source {
+            return Ok(());
+        }
+        let (key, _) = kv::prefix(self.dest_prefix);
+        let request = RangeRequest { key, count_only: true, ..RangeRequest::default() };
+        let destination = kv::range(&self.destination.client, request).await?.header;
+        if source.map(|it| it.cluster_id) != destination.map(|it| it.cluster_id) {
+            return Ok(());
+        }
+        let text = "--prune would delete the source's keys: both sides have the same cluster ID, \
+                    and the destination's prefix contains --prefix; choose another --dest-prefix";
+        Err(Failure::new(Exit::Arguments, text))
     }
 
     /// With `--prune`, deletes the destination's keys in a range, except the copies of `originals`.
