@@ -114,6 +114,27 @@ fn config_file_ignores_conflicting_flags_and_variables() {
 }
 
 #[test]
+fn a_misplaced_demand_for_certificates_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("etcd.yml");
+    let section = "client-transport-security:\n  client-cert-auth:";
+    for (keys, expected) in [
+        (format!("---\n{section} true"), "only the first YAML document is read"),
+        ("tls:\n  client-cert-auth: true".to_owned(), "could let anyone in"),
+        ("etcd:\n  peer-transport-security:\n    auto-tls: true".to_owned(), "could let anyone in"),
+        // These demand nothing, so the next error is reached.
+        (format!("---\n{section} false"), "--heartbeat-interval must be >0"),
+        ("tls:\n  client-cert-auth: false".to_owned(), "--heartbeat-interval must be >0"),
+    ] {
+        fs::write(&path, format!("heartbeat-interval: 0\n{keys}\n")).unwrap();
+        let mut command = quorate();
+        command.arg("--config-file").arg(&path);
+        let (code, text) = run_to_exit(command);
+        assert!(code == Some(1) && text.contains(expected), "{keys}: {text}");
+    }
+}
+
+#[test]
 fn version_and_help_take_precedence_over_a_config_file() {
     for (flag, words) in [("--version", "Version"), ("-help", "Usage")] {
         let mut command = quorate();

@@ -166,16 +166,19 @@ fn demands_certificates(key: &str) -> bool {
 }
 
 impl Entry {
-    /// Whether an unknown key is in a TLS section, or is a demand for certificates outside any
-    /// section. Either may be misspelled.
+    /// Whether an unknown key is in a TLS section, which may be misspelled, or is such a section or
+    /// a demand for certificates in the wrong place.
     fn is_about_tls(&self) -> bool {
         let path = self.path().to_lowercase().replace('_', "-");
         let outer = path.split('.').next().unwrap_or_default();
         let sections = [CLIENT_DEMANDS.section, PEER_DEMANDS.section];
-        let is_in_section = outer.ends_with("-transport-security")
+        let is_in_section = path.split('.').any(|name| name.ends_with("-transport-security"))
             || nearest(outer, sections.into_iter()).is_some();
-        let has_value = self.value.as_deref().is_none_or(is_demand);
-        is_in_section || (self.section.is_none() && demands_certificates(&self.key) && has_value)
+        is_in_section || (demands_certificates(&self.key) && self.has_demanding_value())
+    }
+
+    fn has_demanding_value(&self) -> bool {
+        self.value.as_deref().is_none_or(is_demand)
     }
 
     fn section(&self) -> Option<&'static Section> {
@@ -227,7 +230,8 @@ fn indent_with_spaces(text: &str) -> String {
 /// Returns all keys in order. As in etcd, only the first document is read.
 fn parse(text: &str) -> Result<Vec<Entry>, String> {
     let mut entries = Vec::new();
-    match yaml::parse(text)? {
+    let mut documents = yaml::documents(text);
+    match documents.next().transpose()? {
         None => {}
         Some((Node::Map(keys), _)) => add_keys(keys, None, &mut entries)?,
         // The text is not quoted: this may be a key file or an environment file with a password.
@@ -235,7 +239,30 @@ fn parse(text: &str) -> Result<Vec<Entry>, String> {
             return Err(format!("line {line}: expected a mapping entry of the form key: value"));
         }
     }
+    for (document, _) in documents.map_while(Result::ok) {
+        check_ignored(document, &entries)?;
+    }
     Ok(entries)
+}
+
+/// Rejects a later document's demand for certificates, unless the first one has it too.
+fn check_ignored(document: Node, used: &[Entry]) -> Result<(), String> {
+    let Node::Map(keys) = document else { return Ok(()) };
+    let mut ignored = Vec::new();
+    // Any other mistake in it has no effect.
+    let _ = add_keys(keys, None, &mut ignored);
+    for entry in ignored {
+        let is_repeated =
+            used.iter().any(|it| it.path() == entry.path() && it.value == entry.value);
+        if demands_certificates(&entry.flag()) && entry.has_demanding_value() && !is_repeated {
+            let (line, key) = (entry.line, entry.path());
+            return Err(format!(
+                "line {line}: {key} would be ignored, because only the first YAML document is \
+                 read: move it before the line with ---, or remove it"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn add_keys(

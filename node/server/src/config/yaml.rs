@@ -1,4 +1,4 @@
-//! Parses the first document of a YAML file into a tree, with the line of each key.
+//! Parses the documents of a YAML file into trees, with the line of each key.
 //!
 //! Aliases and merge keys (`<<`) are expanded.
 
@@ -28,26 +28,33 @@ struct Reader<'a> {
     size: usize,
 }
 
-/// Returns the first nonempty document and its starting line.
-pub(crate) fn parse(text: &str) -> Result<Option<(Node, usize)>, String> {
+/// Returns each nonempty document and its starting line. Stop at the first error.
+pub(crate) fn documents(text: &str) -> impl Iterator<Item = Result<(Node, usize), String>> {
     let mut reader =
         Reader { parser: Parser::new_from_str(text), anchors: HashMap::new(), size: 0 };
-    loop {
-        match reader.next()? {
-            (Event::StreamEnd, _) => return Ok(None),
-            (
-                Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd,
-                _,
-            ) => {}
-            (event, line) => match reader.node(event, line, 0)? {
-                Some(Node::Text(text)) if text.is_empty() => {}
-                node => return Ok(node.map(|node| (node, line))),
-            },
-        }
-    }
+    std::iter::from_fn(move || reader.next_document().transpose())
 }
 
 impl<'a> Reader<'a> {
+    fn next_document(&mut self) -> Result<Option<(Node, usize)>, String> {
+        loop {
+            match self.next()? {
+                (Event::StreamEnd, _) => return Ok(None),
+                (
+                    Event::Nothing
+                    | Event::StreamStart
+                    | Event::DocumentStart(_)
+                    | Event::DocumentEnd,
+                    _,
+                ) => {}
+                (event, line) => match self.node(event, line, 0)? {
+                    Some(Node::Text(text)) if text.is_empty() => {}
+                    node => return Ok(node.map(|node| (node, line))),
+                },
+            }
+        }
+    }
+
     fn next(&mut self) -> Result<(Event<'a>, usize), String> {
         let next = self.parser.next().transpose().map_err(|error| explain(&error))?;
         Ok(next.map_or((Event::StreamEnd, 0), |(event, span)| (event, span.start.line())))
