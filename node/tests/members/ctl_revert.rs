@@ -173,3 +173,16 @@ fn invalid_arguments_change_nothing() {
     }
     assert_eq!(revision(&server), 2);
 }
+
+#[test]
+fn a_closed_output_makes_a_revert_partial() {
+    let mut server = Server::single();
+    server.run();
+    ctl(&server, "put k1 a; put k2 b; del --prefix k");
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut revert = command(&server, "revert --prefix k --rev 3 --through 4 --yes");
+    let output = revert.stdout(writer).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(7) && error.contains("after 2 keys"), "{error}");
+}

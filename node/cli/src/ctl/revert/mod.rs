@@ -223,9 +223,13 @@ impl<W: Write> Revert<'_, W> {
 
     /// Adds the remedy to an error, and what has been written.
     fn explain(&self, mut failure: Failure) -> Failure {
+        let written = if self.writes { self.counts.restored + self.counts.deleted } else { 0 };
         // A closed pipe has no message.
         if failure.text.is_empty() {
-            return failure;
+            if written == 0 {
+                return failure;
+            }
+            failure.text += "the output was closed";
         }
         if is_compacted(&failure) {
             failure.text += "; `quorate utl archive export` can restore it from an archive, or \
@@ -236,8 +240,7 @@ impl<W: Write> Revert<'_, W> {
         } else if self.writes {
             failure.text += "; once that is resolved, repeat the same command";
         }
-        let written = self.counts.restored + self.counts.deleted;
-        if self.writes && written > 0 {
+        if written > 0 {
             failure.text += &format!(". The revert is incomplete, after {written} keys");
             failure.exit = Exit::Partial;
         }
@@ -251,7 +254,7 @@ impl<W: Write> Revert<'_, W> {
             let result = if self.writes { self.commit(batch).await } else { Ok(true) };
             let reason = match result {
                 Ok(true) => {
-                    batch.iter().try_for_each(|undo| self.report_written(undo))?;
+                    self.report_written(batch)?;
                     continue;
                 }
                 Ok(false) => None,
@@ -305,13 +308,16 @@ impl<W: Write> Revert<'_, W> {
         Ok(is_lost)
     }
 
-    fn report_written(&mut self, undo: &Undo) -> Result<(), Failure> {
-        let (action, count) = match undo.wanted {
-            Some(_) => ("restore", &mut self.counts.restored),
-            None => ("delete", &mut self.counts.deleted),
-        };
-        *count += 1;
-        self.printer.line(&format!("{action} {}", go::quote(&undo.key)))
+    /// Counts the whole batch first, because the output may fail.
+    fn report_written(&mut self, batch: &[Undo]) -> Result<(), Failure> {
+        let restored = batch.iter().filter(|undo| undo.wanted.is_some()).count();
+        self.counts.restored += restored as u64;
+        self.counts.deleted += (batch.len() - restored) as u64;
+        for undo in batch {
+            let action = if undo.wanted.is_some() { "restore" } else { "delete" };
+            self.printer.line(&format!("{action} {}", go::quote(&undo.key)))?;
+        }
+        Ok(())
     }
 
     /// Reports a key that changed after M, which an earlier attempt may have done.
