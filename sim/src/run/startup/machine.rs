@@ -213,7 +213,8 @@ impl Machine {
                         return;
                     }
                     let reports = peers.iter().filter_map(|peer| running.get(&machine_of(peer)));
-                    planner.peers_reported(reports.cloned().collect());
+                    // So do the responses, while other members may pass the same check.
+                    return planner.peers_reported(reports.cloned().collect());
                 }
                 Ok(Step::Start(started)) => {
                     self.got_former_id &=

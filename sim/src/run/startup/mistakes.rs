@@ -90,7 +90,7 @@ pub(super) fn force_beside_quorum(cluster: &mut Cluster, at: usize, downtime: u6
     cluster.pass(downtime)?;
     cluster.machines[at].flags.force = true;
     cluster.machines[at].start(Role::Stale);
-    cluster.pass(2)?;
+    cluster.pass(3)?;
     let machine = &mut cluster.machines[at];
     if !matches!(&machine.process, Process::Failed(error) if error.kind == ErrorKind::NotForced) {
         let what = format!(
