@@ -80,7 +80,7 @@ pub(crate) fn read(
     let find_flag = |name: &str| {
         command.get_arguments().find(|flag| flag.get_long() == Some(name) && name != "version")
     };
-    for entry in entries {
+    for entry in entries.clone() {
         if let Some(key) =
             entry.section.as_ref().filter(|it| find_flag(&it.to_lowercase()).is_some())
         {
@@ -115,7 +115,7 @@ pub(crate) fn read(
             let hint = did_you_mean(entry.nearest(&names));
             let (line, key) = (entry.line, without_value(&entry.path()));
             let text = format!("{shown}, line {line}: the key {key} is not known{hint}");
-            if entry.is_about_tls() {
+            if entry.is_about_tls() && !entry.is_anchor_for(&entries) {
                 return Err(format!(
                     "{text}\nIgnoring a TLS setting could let anyone in: correct or remove it"
                 ));
@@ -175,6 +175,16 @@ impl Entry {
         let is_in_section = path.split('.').any(|name| name.ends_with("-transport-security"))
             || nearest(outer, sections.into_iter()).is_some();
         is_in_section || (demands_certificates(&self.key) && self.has_demanding_value())
+    }
+
+    /// Whether it is under an unknown key, and an alias repeats it where it takes effect.
+    fn is_anchor_for(&self, entries: &[Self]) -> bool {
+        let repeats = |other: &Self| {
+            let is_same = (&other.key, other.line) == (&self.key, self.line);
+            let is_effective = other.section.is_none() || other.section().is_some();
+            is_effective && (is_same || other.section.as_ref() == Some(&self.key))
+        };
+        self.section.is_some() && self.section().is_none() && entries.iter().any(repeats)
     }
 
     fn has_demanding_value(&self) -> bool {

@@ -125,6 +125,7 @@ fn an_unknown_key_about_tls_is_an_error() {
         ("peer-transport-security: {skip-client-san-verification: true, client-key-file: ''}", ""),
         ("peer-transport-security:\ncolour: red\nclient_cert_auth: no", ""),
         ("shared: &tls {client-cert-auth: true}\npeer-transport-security: *tls", ""),
+        ("base: &all\n  peer-transport-security: {client-cert-auth: true}\n<<: *all", ""),
     ] {
         assert_error("", text, part);
     }
