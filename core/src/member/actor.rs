@@ -27,6 +27,7 @@ use crate::router::DiskSpace;
 use crate::snap::SnapshotTask;
 use crate::startup::Standing;
 use crate::store::Store;
+use crate::types::LeaseId;
 use crate::types::{LogId, NodeId, RequestId, Ticks};
 use crate::wal::Write;
 
@@ -216,6 +217,17 @@ impl Consensus {
     /// See [`Member::in_flight`].
     pub fn in_flight(&self) -> impl Iterator<Item = (&'static str, usize)> {
         self.member.in_flight()
+    }
+
+    /// Returns the ticks that the member has counted.
+    #[must_use]
+    pub fn clock(&self) -> Ticks {
+        self.member.now
+    }
+
+    /// Returns when each lease expires, by [`Self::clock`]. Only a leader has deadlines.
+    pub fn lease_deadlines(&self) -> impl Iterator<Item = (LeaseId, Ticks)> {
+        self.member.leases.deadlines()
     }
 }
 

@@ -143,6 +143,10 @@ impl Leases {
         self.counts
     }
 
+    pub(crate) fn deadlines(&self) -> impl Iterator<Item = (LeaseId, Ticks)> {
+        self.timers.deadlines()
+    }
+
     /// Returns the numbers of pending local requests, of requests to serve as leader, and of parked
     /// renewals.
     pub(crate) fn pending_counts(&self) -> (usize, usize, usize) {

@@ -184,6 +184,12 @@ impl<T> Waiters<T> {
         core::mem::take(&mut self.waiting).into_values().map(|(_, waiter)| waiter)
     }
 
+    /// Returns the waiting calls, oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = (RequestId, &T)> {
+        let id = |n: u64| RequestId { member: self.member, boot: self.boot, n };
+        self.waiting.iter().map(move |(n, (_, waiter))| (id(*n), waiter))
+    }
+
     /// Returns how many more calls may wait.
     #[must_use]
     pub fn remaining_capacity(&self) -> usize {

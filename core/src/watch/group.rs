@@ -49,6 +49,21 @@ pub(crate) enum Group {
     Lagging(i64),
 }
 
+/// A watcher, as a debugging tool shows it.
+#[derive(Clone, Copy, Debug)]
+pub struct WatcherView<'a> {
+    /// Its stream.
+    pub stream: StreamId,
+    /// The ID that its client knows.
+    pub id: WatchId,
+    /// The watched keys.
+    pub keys: &'a Keys,
+    /// The name of its group, such as `synced`.
+    pub group: &'static str,
+    /// The next revision that it needs.
+    pub next_revision: i64,
+}
+
 impl Watcher {
     /// Creates a watcher that is not in a group yet.
     pub(crate) fn new(stream: StreamId, watch_id: WatchId, request: CreateRequest) -> Self {
@@ -78,6 +93,23 @@ impl Watcher {
 }
 
 impl Hub {
+    /// Returns all watchers, oldest first.
+    pub fn watchers(&self) -> impl Iterator<Item = WatcherView<'_>> {
+        self.watchers.values().map(|watcher| {
+            let (group, next_revision) = match watcher.group() {
+                Group::Synced(_) => ("synced", self.published + 1),
+                Group::Future(next) => ("waiting for its start revision", next),
+                Group::Unsynced(next) => ("unsynced", next),
+                Group::Swept(_) => {
+                    ("catching up", self.front().expect("a sweep with a watcher has a front"))
+                }
+                Group::Lagging(next) => ("lagging", next),
+            };
+            let Watcher { stream, watch_id, keys, .. } = watcher;
+            WatcherView { stream: *stream, id: *watch_id, keys, group, next_revision }
+        })
+    }
+
     /// Adds a new watcher that gets all events from revision `next` on.
     pub(super) fn add_watcher(&mut self, id: WatcherId, watcher: Watcher, next: i64) {
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");

@@ -62,6 +62,7 @@ pub use self::actor::{Dispatch, StoreAccess, WatchActor};
 pub use self::audience::Audience;
 pub use self::backlog::{BACKLOG_BYTES, Backlog};
 pub use self::fetch::Fetched;
+pub use self::group::WatcherView;
 pub use self::input::{
     CloseReason, Fetch, HistoryChunk, StreamId, WatchId, WatchInput, WatchOutput,
 };

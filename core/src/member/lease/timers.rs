@@ -113,6 +113,12 @@ impl Timers {
         Self { spans: BTreeMap::new(), order: ExpiryOrder::new(), primary: None, interval }
     }
 
+    /// Returns the deadlines that the primary has set.
+    pub(crate) fn deadlines(&self) -> impl Iterator<Item = (LeaseId, Ticks)> {
+        let timers = self.primary.iter().flat_map(|primary| &primary.timers);
+        timers.map(|(id, timer)| (*id, timer.deadline))
+    }
+
     /// Mirrors an applied lease change. A new lease's TTL starts when the leader applies the grant,
     /// which is always after the client's request.
     pub(crate) fn on_applied(&mut self, fact: &Fact, now: Ticks) {
