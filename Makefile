@@ -43,6 +43,7 @@ UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",car
 PLANTED = $(BUGS) cargo $(SIMULATOR_RUN)
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
 SKIP_CHECKS = $(if $(IGNORE),--ignore '$(IGNORE)')
+SELECT_ENGINE = $(if $(ENGINE),--engine $(ENGINE))
 READ_PLAN = $(call option,--plan,PLAN)
 SOURCE = $(or $(READ_PLAN),--seed $(SEED)) $(SKIP_CHECKS)
 SAVE = $(call option,--out,OUT)
@@ -88,15 +89,16 @@ lab: ## Grade your own Raft, in any language (CMD='python3 raft.py' DIR=director
 ##@ Simulate
 .PHONY: sim shrink sweep explore startup exhaust experiment
 
-sim: SIMULATOR_CONFIG = --config .cargo/unoptimized.toml
-sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name IGNORE=checks PLAN=file HTML=out.html WORLD=name)
-	$(SIMULATE) run $(SOURCE) --engine $(or $(ENGINE),madsim) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(call option,--quiet --html,HTML)
+sim: SIMULATOR_CONFIG = --config .cargo/unoptimized.toml $(if $(DEBUGGER),--config .cargo/debugger.toml --config .cargo/$(DEBUGGER).toml)
+sim: ## Replay one seed and print its events (SEED=1 | PLAN=file; AT=event DEBUGGER=gdb|lldb HTML=out.html ENGINE=raw|madsim BUG=name IGNORE=checks WORLD=name)
+	@$(if $(filter-out gdb lldb,$(DEBUGGER)),echo "DEBUGGER must be gdb or lldb" >&2; exit 2)
+	$(SIMULATE) run $(SOURCE) $(SELECT_ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(call option,--at,AT) $(call option,--quiet --html,HTML)
 
-shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name IGNORE=checks OUT=file)
-	$(SIMULATE) shrink $(SOURCE) --seconds 30 $(if $(BUG),--bug $(BUG)) $(SAVE)
+shrink: ## Reduce a failure to a minimal plan, save it with its page, and explain it (SEED=1 | PLAN=file; OUT=file HTML=file MINUTES=1 ENGINE=raw|madsim BUG=name IGNORE=checks)
+	$(SIMULATE) shrink $(SOURCE) $(SELECT_ENGINE) $(if $(BUG),--bug $(BUG)) $(SAVE) $(call option,--html,HTML) $(if $(MINUTES),--seconds $$((60 * $(MINUTES))))
 
 sweep: ## Simulate a range of seeds (SEEDS=1..1000 PLAN=file COUNTERS=1 ENGINE=raw|madsim BUG=name IGNORE=checks RELEASE=1 PGO=1)
-	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(or $(ENGINE),raw) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
+	$(SIMULATE) sweep --seeds $(SEEDS) $(SELECT_ENGINE) $(SKIP_CHECKS) $(if $(BUG),--bug $(BUG)) \
 	  $(READ_PLAN) $(if $(COUNTERS),--counters)
 
 explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 RELEASE=1 PGO=1)

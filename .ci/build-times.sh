@@ -24,7 +24,7 @@ trap 'rm -rf "$WORK"' EXIT
 unset CARGO_TARGET_DIR CARGO_BUILD_TARGET_DIR CARGO_BUILD_BUILD_DIR MAKEFLAGS MAKELEVEL QUORATE PLAY
 export RUSTC_WRAPPER=
 
-REPLAY=(make sim SEED=12 ENGINE=raw BUG=commit-older-term)
+REPLAY=(make sim SEED=12 BUG=commit-older-term)
 FAILURE_FOUND='=== Failure summary ==='
 
 is_selected() { [[ " $ONLY " == *" $1 "* ]]; }
@@ -74,7 +74,7 @@ if is_selected replay || is_selected edit; then
   EXPECTED=$FAILURE_FOUND measure "The README's replay" "${REPLAY[@]}"
 fi
 if is_selected replay; then
-  measure "The shrink after it" make shrink SEED=12 BUG=commit-older-term OUT=small.plan
+  measure "The shrink after it" make shrink SEED=12 BUG=commit-older-term
 fi
 if is_selected edit; then
   edit_raft

@@ -16,6 +16,10 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> Result<()> {
     println!("cargo::rerun-if-changed=bugs");
+    println!("cargo::rustc-check-cfg=cfg(optimized)");
+    if env::var("OPT_LEVEL")? != "0" {
+        println!("cargo::rustc-cfg=optimized");
+    }
     let invariants = fs::read_to_string("src/base/violation.rs")?;
     let mut entries = String::new();
     for bug in Catalog::read(Path::new(".."))?.bugs {

@@ -24,15 +24,20 @@ use std::fmt;
 use crate::history::{History, Micros};
 use crate::lease::{self, Bounds};
 use crate::linearizable;
+use crate::watch::Evidence;
 use crate::{lock, watch};
 
 mod facts;
+mod page;
 mod phrases;
 mod prefix;
 mod rows;
 mod table;
 
 use facts::Facts;
+pub use page::page;
+pub use phrases::format_outcome;
+use quorate_timeline::Subject;
 use rows::Topic;
 use table::Table;
 
@@ -72,6 +77,8 @@ pub struct Explanation {
     pub until: Micros,
     /// The number of operations and watches in the prefix, and in the whole history.
     pub kept: (usize, usize),
+    /// The operations, watches, leases and revisions of the two facts.
+    pub subjects: Vec<Subject>,
     facts: Facts,
     table: Table,
 }
@@ -81,8 +88,27 @@ pub struct Explanation {
 pub fn explain(history: &History, violation: &Violation) -> Explanation {
     let (prefix, until, violation) = prefix::shortest(history, violation);
     let facts = facts::of_violation(&prefix, &violation);
-    let table = rows::table(&prefix, Topic::of(&prefix, &violation));
-    Explanation { violation, until, kept: (size(&prefix), size(history)), facts, table }
+    let topic = Topic::of(&prefix, &violation);
+    let mut subjects = topic.subjects();
+    if let Violation::Watch(fault) = &violation
+        && let Evidence::Log(revision) = fault.evidence
+    {
+        subjects.push(Subject::Revision(revision.0));
+    }
+    let (kept, table) = ((size(&prefix), size(history)), rows::table(&prefix, topic));
+    Explanation { violation, until, kept, subjects, facts, table }
+}
+
+impl Explanation {
+    /// Returns the anomaly, the two facts and why they contradict each other, one to a line.
+    #[must_use]
+    pub fn conflict(&self) -> String {
+        let mut text = format!("{}.\n", self.facts.title);
+        for (mark, fact) in ["A", "B"].iter().zip(&self.facts.facts) {
+            text += &format!("({mark}) {fact}.\n");
+        }
+        text + &self.facts.reason + "."
+    }
 }
 
 fn size(history: &History) -> usize {

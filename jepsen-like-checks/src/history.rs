@@ -28,9 +28,10 @@
 //! Responses are stored verbatim, even with invalid values such as negative counts. Rejecting those
 //! is the checkers' job.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use quorate_timeline::Lane;
 use serde::{Deserialize, Serialize};
 
 mod bytes;
@@ -43,6 +44,7 @@ mod lock;
 mod message;
 mod range;
 mod record;
+mod subjects;
 mod txn;
 mod watch;
 
@@ -159,6 +161,8 @@ pub struct History {
     healthy: Vec<Healthy>,
     revealed: Vec<Revealed>,
     locks: Vec<HeldLock>,
+    /// The names of clients in explanations, if they differ from `client 7`.
+    pub(crate) lanes: BTreeMap<ClientId, Lane>,
 }
 
 impl History {
@@ -226,6 +230,17 @@ impl History {
     #[must_use]
     pub fn locks(&self) -> &[HeldLock] {
         &self.locks
+    }
+
+    /// Names the clients for explanations. Several sessions of one client may share a name.
+    pub fn name_clients(&mut self, lane_of: impl Fn(ClientId) -> Lane) {
+        let callers = self.operations.iter().map(|operation| operation.client);
+        let clients = callers.chain(self.locks.iter().map(|lock| lock.client));
+        self.lanes = clients.map(|client| (client, lane_of(client))).collect();
+    }
+
+    pub(crate) fn lane(&self, client: ClientId) -> Lane {
+        self.lanes.get(&client).copied().unwrap_or(Lane::Named("client", Some(client.0)))
     }
 
     /// Consumes the history and returns its operations.

@@ -51,8 +51,8 @@
 //! let Verdict::Illegal(fault) = check(&history) else { panic!("2 must see what 1 put") };
 //! assert_eq!(
 //!     fault.to_string(),
-//!     "operation 2 (client 2: range \"a\", 30 to 40 us, revision 1) was invoked after operation 1 \
-//!      (client 1: put \"a\", 10 to 20 us, revision 2) had returned, but read an older \
+//!     "operation 2 (range \"a\", 30 to 40 us, revision 1) was invoked after operation 1 \
+//!      (put \"a\", 10 to 20 us, revision 2) had returned, but read an older \
 //!      revision",
 //! );
 //! ```

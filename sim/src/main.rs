@@ -17,6 +17,7 @@ mod cli {
     pub(crate) mod exhaust;
     pub(crate) mod experiment;
     pub(crate) mod explore;
+    pub(crate) mod inspect;
     pub(crate) mod plan_sweep;
     pub(crate) mod run;
     pub(crate) mod shrink;
@@ -24,6 +25,7 @@ mod cli {
     pub(crate) mod speed;
     pub(crate) mod startup;
     pub(crate) mod sweep;
+    pub(crate) mod worker;
 }
 #[path = "../bugs/src/text_file.rs"]
 mod text_file;
@@ -59,7 +61,7 @@ enum Command {
     Sweep(cli::sweep::SweepArgs),
     /// Enable each planted bug in turn, find a seed that detects it, and shrink that seed's plan.
     Bugs(cli::bugs::BugsArgs),
-    /// Reduce a failing cluster plan to a minimal plan with the same failure.
+    /// Reduce a failing plan to a minimal one, save it with its page, and explain it.
     Shrink(cli::shrink::ShrinkArgs),
     /// Model-check a small cluster: visit every reachable state within the given bounds.
     Exhaust(cli::exhaust::ExhaustArgs),
@@ -84,6 +86,9 @@ enum Command {
         #[arg(long)]
         engine: Option<Engine>,
     },
+    /// Run plans for another `quorate-sim`.
+    #[command(hide = true)]
+    Worker,
 }
 
 /// Why a command cannot be run.
@@ -106,6 +111,7 @@ fn main() -> ExitCode {
         Command::Startup(args) => cli::startup::startup(&args),
         Command::Plan(args) => cli::source::print_plan(&args),
         Command::Hash { seeds, engine } => cli::sweep::print_hashes(&seeds, engine),
+        Command::Worker => cli::worker::serve(),
     };
     match result {
         Ok(true) => ExitCode::SUCCESS,

@@ -1,5 +1,7 @@
 //! Describes a violation as two facts and the reason why they contradict each other.
 
+use quorate_timeline::Lane;
+
 use super::{Violation, phrases};
 use crate::history::{History, KeyRange, OpNumber, Operation, Outcome, Request, TxnOperation};
 use crate::linearizable::{ContentFault, Fault, OrderFault, Witness};
@@ -61,8 +63,8 @@ fn find(history: &History, number: OpNumber) -> Option<&Operation> {
 /// Describes the operation, lock or lease expiration that a witness refers to.
 fn describe_witness(history: &History, witness: &Witness) -> String {
     match witness.number.and_then(|number| find(history, number)) {
-        Some(operation) => of_operation(operation),
-        None if witness.client.is_some() => of_lock(witness),
+        Some(operation) => of_operation(history, operation),
+        None if let Some(client) = witness.client => of_lock(history.lane(client), witness),
         None => match witness.revision {
             Some(revision) => format!("{} created revision {}", witness.asked, revision.0),
             None => format!("{}, observed at {} us", witness.asked, witness.invoked.0),
@@ -71,19 +73,18 @@ fn describe_witness(history: &History, witness: &Witness) -> String {
 }
 
 /// Describes a lock acquisition, whose witness has a client but no operation number.
-fn of_lock(witness: &Witness) -> String {
-    let Witness { client, asked, invoked, returned, revision, .. } = witness;
-    let client = client.map_or(0, |client| client.0);
+fn of_lock(client: Lane, witness: &Witness) -> String {
+    let Witness { asked, invoked, returned, revision, .. } = witness;
     let returned = returned.map_or(0, |returned| returned.0);
     let revision = revision.map_or(0, |revision| revision.0);
     format!(
-        "client {client} sent at {} us: {asked}; response at {returned} us: acquired at revision \
+        "{client} sent at {} us: {asked}; response at {returned} us: acquired at revision \
          {revision}",
         invoked.0,
     )
 }
 
-fn of_operation(operation: &Operation) -> String {
+fn of_operation(history: &History, operation: &Operation) -> String {
     let Operation { number: OpNumber(number), client, invoked, request, outcome, .. } = operation;
     let outcome_text = phrases::format_outcome(outcome);
     let response = match operation.returned() {
@@ -91,17 +92,15 @@ fn of_operation(operation: &Operation) -> String {
         None => outcome_text,
     };
     let asked = phrases::format_request(request);
-    format!(
-        "client {} sent at {} us: {asked}; {response} [operation {number}]",
-        client.0, invoked.0
-    )
+    let client = history.lane(*client);
+    format!("{client} sent at {} us: {asked}; {response} [operation {number}]", invoked.0)
 }
 
 /// Returns the latest acknowledged write to the keys of an incorrect response. It is shown next to
 /// that response if the violation names no other operation.
 pub(super) fn last_writer(history: &History, fault: &ContentFault) -> Option<OpNumber> {
     let reader = find(history, fault.op.number?)?;
-    let read_ranges: Vec<KeyRange<'_>> = ranges(&reader.request);
+    let read_ranges: Vec<KeyRange<'_>> = reader.request.ranges();
     let writes = history.operations().iter().filter(|operation| {
         let written = written(&operation.request);
         operation.number != reader.number
@@ -113,25 +112,6 @@ pub(super) fn last_writer(history: &History, fault: &ContentFault) -> Option<OpN
         (revision <= fault.at).then_some((revision, operation.number))
     });
     before.max().map(|(_, number)| number)
-}
-
-/// Returns all key ranges in a request.
-pub(super) fn ranges(request: &Request) -> Vec<KeyRange<'_>> {
-    match request {
-        Request::Txn(txn) => {
-            let operations = txn.operations().filter_map(TxnOperation::keys);
-            operations.chain(txn.compares().map(|compare| compare.keys())).collect()
-        }
-        Request::Put(_)
-        | Request::Range(_)
-        | Request::DeleteRange(_)
-        | Request::Compact(_)
-        | Request::LeaseGrant(_)
-        | Request::LeaseRevoke(_)
-        | Request::LeaseKeepAlive(_)
-        | Request::LeaseTimeToLive(_)
-        | Request::LeaseLeases(_) => request.keys().into_iter().collect(),
-    }
 }
 
 /// Returns the key ranges that a request may modify.
@@ -221,7 +201,7 @@ fn of_content(history: &History, fault: &ContentFault) -> Facts {
     let mut list: Vec<String> = others.map(|other| describe_witness(history, other)).collect();
     if list.is_empty() {
         let writer = last_writer(history, fault).and_then(|number| find(history, number));
-        list.extend(writer.map(of_operation));
+        list.extend(writer.map(|operation| of_operation(history, operation)));
     }
     list.push(describe_witness(history, &fault.op));
     let letter = if list.len() > 1 { "(B)" } else { "(A)" };
@@ -244,7 +224,9 @@ fn of_watch(history: &History, fault: &watch::Fault) -> Facts {
     };
     let mut list = vec![shown];
     list.extend(match evidence {
-        Evidence::Operation(op) => find(history, *op).map(of_operation),
+        Evidence::Operation(op) => {
+            find(history, *op).map(|operation| of_operation(history, operation))
+        }
         Evidence::Watch(number, index) => other(*number, *index),
         Evidence::Log(revision) if revision.0 > 1 => {
             Some(format!("the server's log of revision {} contradicts this", revision.0))

@@ -76,7 +76,8 @@ fn format_compare(compare: &Compare) -> String {
 }
 
 /// Formats an outcome: `wrote revision 2`.
-pub(super) fn format_outcome(outcome: &Outcome) -> String {
+#[must_use]
+pub fn format_outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok { response, .. } => format_response(response),
         Outcome::Rejected { rejection, .. } => format!("rejected: {}", rejection.message),

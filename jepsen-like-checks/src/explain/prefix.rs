@@ -77,7 +77,9 @@ fn truncate(history: &History, at: Micros) -> History {
     records.extend(history.revealed().iter().cloned().map(Record::Revealed));
     let locks = history.locks().iter().filter(|lock| lock.returned <= at);
     records.extend(locks.cloned().map(Record::Lock));
-    History::of(records).expect("a prefix of a valid history is valid")
+    let mut prefix = History::of(records).expect("a prefix of a valid history is valid");
+    prefix.lanes.clone_from(&history.lanes);
+    prefix
 }
 
 fn truncate_operation(operation: &Operation, until: Micros) -> Operation {

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_timeline::{Lane, Subject};
+
 use super::Violation;
 use super::table::{Row, Table};
 use super::{facts, phrases};
@@ -36,7 +38,7 @@ pub(super) struct Topic {
 /// A column of the timeline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Column {
-    Client(ClientId),
+    Client(Lane),
     Watch(WatchNumber),
     Store,
 }
@@ -47,7 +49,7 @@ pub(super) fn table(history: &History, mut topic: Topic) -> Table {
     let mut rows: Vec<(Micros, u8, Column, String, Option<char>)> = Vec::new();
     let (shown, hidden) = topic.operations(history);
     for operation in shown {
-        let column = Column::Client(operation.client);
+        let column = Column::Client(history.lane(operation.client));
         let mark = topic.operations.get(&operation.number).copied();
         let request =
             format!("{}: {}", operation.number.0, phrases::format_request(&operation.request));
@@ -84,7 +86,7 @@ pub(super) fn table(history: &History, mut topic: Topic) -> Table {
         ));
     }
     for lock in history.locks().iter().filter(|lock| topic.locks.contains(lock.name())) {
-        let column = Column::Client(lock.client);
+        let column = Column::Client(history.lane(lock.client));
         let mark = topic.grants.get(&(lock.client, lock.invoked)).copied();
         rows.push((lock.invoked, 1, column, format!("lock {}", lock.key), mark));
         let granted = format!("'- acquired, token {}", lock.created.0);
@@ -97,7 +99,7 @@ pub(super) fn table(history: &History, mut topic: Topic) -> Table {
 fn lay_out(rows: Vec<(Micros, u8, Column, String, Option<char>)>, hidden: usize) -> Table {
     let all: BTreeSet<Column> = rows.iter().map(|(_, _, column, ..)| *column).collect();
     let name = |column: &Column| match column {
-        Column::Client(ClientId(client)) => format!("client {client}"),
+        Column::Client(lane) => lane.to_string(),
         Column::Watch(WatchNumber(watch)) => format!("watch {watch}"),
         Column::Store => "server".to_owned(),
     };
@@ -174,6 +176,16 @@ impl Topic {
         topic
     }
 
+    /// Returns the operations, watches and leases of the two facts, the last fact first.
+    pub(super) fn subjects(&self) -> Vec<Subject> {
+        let mut operations = Vec::from_iter(&self.operations);
+        operations.sort_by_key(|(_, mark)| std::cmp::Reverse(**mark));
+        let mut subjects = Vec::from_iter(self.watches.iter().map(|it| Subject::Watch(it.0)));
+        subjects.extend(self.leases.iter().map(|lease| Subject::Lease(lease.id())));
+        subjects.extend(operations.iter().map(|(number, _)| Subject::Call(number.0)));
+        subjects
+    }
+
     fn mark_witnesses(&mut self, witnesses: &[&Witness]) {
         for (witness, mark) in witnesses.iter().zip(['A', 'B']) {
             match witness.number {
@@ -196,8 +208,8 @@ impl Topic {
             .filter(|operation| self.operations.contains_key(&operation.number))
             .collect();
         for operation in marked {
-            self.keys.extend(facts::ranges(&operation.request).into_iter().map(owned));
-            self.leases.extend(lease(&operation.request));
+            self.keys.extend(operation.request.ranges().into_iter().map(owned));
+            self.leases.extend(operation.request.lease());
         }
     }
 
@@ -218,9 +230,10 @@ impl Topic {
     fn is_related(&self, operation: &Operation) -> bool {
         let request = &operation.request;
         self.operations.contains_key(&operation.number)
-            || lease(request).is_some_and(|lease| self.leases.contains(&lease))
+            || request.lease().is_some_and(|lease| self.leases.contains(&lease))
             || matches!(request, Request::Compact(_))
-            || facts::ranges(request)
+            || request
+                .ranges()
                 .iter()
                 .any(|keys| self.keys.iter().any(|(key, end)| keys.meets(&KeyRange::new(key, end))))
     }
@@ -232,20 +245,5 @@ fn owned(keys: KeyRange<'_>) -> (ByteString, ByteString) {
         KeyRange::One(key) => (ByteString::from(key), ByteString::default()),
         KeyRange::Span(key, end) => (ByteString::from(key), ByteString::from(end)),
         KeyRange::From(key) => (ByteString::from(key), ByteString::from(&[0][..])),
-    }
-}
-
-fn lease(request: &Request) -> Option<Lease> {
-    match request {
-        Request::Put(put) => put.lease,
-        Request::LeaseGrant(grant) => grant.lease,
-        Request::LeaseRevoke(revoke) => Some(revoke.lease),
-        Request::LeaseKeepAlive(keep) => Some(keep.lease),
-        Request::LeaseTimeToLive(left) => Some(left.lease),
-        Request::Range(_)
-        | Request::DeleteRange(_)
-        | Request::Txn(_)
-        | Request::Compact(_)
-        | Request::LeaseLeases(_) => None,
     }
 }

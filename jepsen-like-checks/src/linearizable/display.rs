@@ -3,15 +3,13 @@
 use std::fmt;
 
 use super::fault::{ContentFault, Fault, Flaw, OrderFault, Scope, Witness};
-use crate::history::{ClientId, KeyValue, Micros, OpNumber, Revision};
+use crate::history::{KeyValue, Micros, OpNumber, Revision};
 
 impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.number, self.client) {
-            (Some(OpNumber(op)), Some(ClientId(client))) => {
-                write!(f, "operation {op} (client {client}: {}, ", self.asked)?;
-            }
-            (_, _) => write!(f, "{} (", self.asked)?,
+        match self.number {
+            Some(OpNumber(op)) => write!(f, "operation {op} ({}, ", self.asked)?,
+            None => write!(f, "{} (", self.asked)?,
         }
         match self.returned {
             Some(Micros(returned)) if self.number.is_none() => write!(f, "by {returned} us")?,

@@ -460,8 +460,8 @@ fn faults_read_as_sentences() {
     );
     assert_eq!(
         fault.to_string(),
-        "operation 3 (client 3: range \"a\", 40 to 50 us, revision 3) must reflect \
-         revision 3, but it missed operation 2 (client 2: put \"a\", 20 to 30 us, \
+        "operation 3 (range \"a\", 40 to 50 us, revision 3) must reflect \
+         revision 3, but it missed operation 2 (put \"a\", 20 to 30 us, \
          revision 3) and returned \"a\" = \"x\" (created at 2, modified at 2, version 1)",
     );
 }

@@ -179,8 +179,10 @@ fn conclude(
     let instructions = rerun_instructions(options, round);
     print_line(&format!("\n{explanation}\n\n{instructions}"));
     scratch.keep();
-    if let Err(error) = report::save(round, outcome, &instructions) {
-        print_line(&format!("cannot save the history: {error}"));
+    match report::save(round, outcome, &instructions) {
+        Ok(Some(page)) => print_line(&format!("page:    {}", page.display())),
+        Ok(None) => {}
+        Err(error) => print_line(&format!("cannot save the history: {error}")),
     }
     Some(failure)
 }
@@ -198,7 +200,7 @@ fn rerun_instructions(options: &Options, round: &Round) -> String {
     format!(
         "saved in {directory}\n\
          rerun:   make torment {server}SEED={} MINUTES=1 FAULTS={}\n\
-         recheck: cargo run --release -p quorate-checks --example judge -- {history}",
+         recheck: cargo run --release -p quorate-check -- {history}",
         round.schedule.seed,
         kinds.join(","),
     )
@@ -267,18 +269,22 @@ mod tests {
 
     use super::*;
 
+    fn round_in(root: &std::path::Path) -> Round {
+        Round {
+            schedule: Schedule::generate(7, &[Kind::Kill]),
+            command: Vec::new(),
+            migrates_to: None,
+            guarantees: Options::parse_from(["torment", "--server", "unused"]).promises,
+            directory: root.join("seed-7"),
+            port: 0,
+        }
+    }
+
     /// Concludes a round. Returns its failure, and whether its history was kept.
     fn concluded(is_decided: bool, problems: &[&str]) -> (Option<Failure>, bool) {
         let root = tempfile::tempdir().unwrap();
         let options = Options::parse_from(["torment", "--server", "unused"]);
-        let round = Round {
-            schedule: Schedule::generate(7, &[Kind::Kill]),
-            command: Vec::new(),
-            migrates_to: None,
-            guarantees: options.promises,
-            directory: root.path().join("seed-7"),
-            port: 0,
-        };
+        let round = round_in(root.path());
         let history = History::default();
         let mut checked = quorate_checks::check(&history, round.guarantees.leases()).unwrap();
         if !is_decided {
@@ -304,6 +310,25 @@ mod tests {
         assert_eq!(concluded(false, &["m1 crashed"]), (Some(Failure::Violation), true));
         assert_eq!(Failure::Undecided.code(), 2);
         assert!(Failure::Undecided.summary(7, &Total::default()).starts_with("torment: UNDECIDED"));
+    }
+
+    #[test]
+    fn a_violation_in_the_history_is_saved_with_its_page() {
+        let root = tempfile::tempdir().unwrap();
+        let round = round_in(root.path());
+        let put = |op: u64| {
+            format!(
+                r#"{{"op":{op},"client":1,"invoked":{op}0,"returned":{op}5,"request":{{"put":{{"key":"a"}}}},"outcome":{{"ok":{{"put":{{"revision":2}}}}}}}}"#
+            )
+        };
+        let text = [r#"{"format":"quorate-history","version":2}"#, &put(1), &put(2)].join("\n");
+        let history = History::read(text.as_bytes()).unwrap();
+        let checked = quorate_checks::check(&history, round.guarantees.leases());
+        let tally = recorder::Tally::default();
+        let outcome = Outcome { history, tally, steps: 0, checked, violations: Vec::new() };
+        fs::create_dir(&round.directory).unwrap();
+        let page = report::save(&round, &outcome, "").unwrap().unwrap();
+        assert!(fs::read_to_string(page).unwrap().contains(r#""invariant":"linearizability""#));
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! target/torment/seed-17/   schedule.txt   the faults, and how to rerun them
-//!                           history.json   the client history, for `--example judge`
+//!                           history.json   the client history, for `quorate-check`
+//!                           history.html   its violation, if it has one
 //!                           m1.log ...     the members' log output
 //!                           m1/ ...        their final data directories
 //! ```
@@ -11,8 +12,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
+use std::path::PathBuf;
 
-use quorate_checks::explain::explain;
+use quorate_checks::explain::{explain, page};
 use quorate_checks::linearizable::Verdict;
 
 use crate::recorder::Tally;
@@ -96,7 +98,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Returns the exit code, which matches that of the checker's command-line example.
+    /// Returns the exit code, which matches that of `quorate-check`.
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Violation => 1,
@@ -133,13 +135,22 @@ pub(crate) fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
     Some((Failure::Violation, format!("{}\n{explanation}", outcome.violations.join("\n"))))
 }
 
-/// Saves the schedule and history of a failed round.
+/// Saves the schedule and history of a failed round. Returns the page, if the history has a violation.
 ///
 /// # Errors
 /// The directory cannot be written.
-pub(crate) fn save(round: &Round, outcome: &Outcome, instructions: &str) -> io::Result<()> {
+pub(crate) fn save(
+    round: &Round,
+    outcome: &Outcome,
+    instructions: &str,
+) -> io::Result<Option<PathBuf>> {
     let text = format!("{instructions}\n\n{}", schedule(&round.schedule, outcome.steps));
     std::fs::write(round.directory.join(SCHEDULE), text)?;
     let file = File::create(round.directory.join("history.json"))?;
-    outcome.history.write(BufWriter::new(file)).map(|_| ())
+    outcome.history.write(BufWriter::new(file))?;
+    let Err(violation) = &outcome.checked else { return Ok(None) };
+    let (history, file) = (&outcome.history, round.directory.join("history.html"));
+    let origin = format!("make torment, {}", heading(&round.schedule));
+    std::fs::write(&file, page(history, &explain(history, violation), &origin))?;
+    Ok(Some(file))
 }

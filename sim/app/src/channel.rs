@@ -14,6 +14,7 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use quorate_core::api::read_timeout;
 use quorate_sim::base::keyed_rng::KeyedRng;
+use quorate_timeline::{CallOutcome, Category, Event, Kind};
 use tokio::sync::Semaphore;
 use tonic::body::Body;
 use tonic::{Code, Status, TimeoutExpired};
@@ -172,7 +173,7 @@ async fn send_requests(
 ) {
     let Call { number, client, member, method, .. } = &call;
     let window = Arc::new(Semaphore::new(WINDOW));
-    let (mut buffer, mut verb) = (BytesMut::new(), "asks");
+    let (mut buffer, mut is_first) = (BytesMut::new(), true);
     loop {
         let frame = tokio::select! {
             biased;
@@ -196,12 +197,18 @@ async fn send_requests(
                 Ok(request) => write!(f, "{}", shown(request.fields())),
                 Err(status) => f.write_str(status.message()),
             });
-            call.record(&message, format_args!("{client} {verb} n{} #{number} {text}", member + 1));
+            call.record(&message, || {
+                if !is_first {
+                    let text = format!("streams to n{} #{number} {text}", member + 1);
+                    return Event::new(client.lane(), Kind::Other(Category::Clients), text);
+                }
+                Event::call(client.lane(), *number, *member, text.to_string())
+            });
             observed.iter().for_each(|observed| observed.on_request(&message));
             let size = message.len().clamp(MIN_MESSAGE_BYTES, WINDOW) as u32;
             let Ok(share) = Arc::clone(&window).acquire_many_owned(size).await else { return };
             requests.send(Upstream::Message((message, share)));
-            verb = "streams to";
+            is_first = false;
         }
     }
 }
@@ -247,8 +254,9 @@ impl Responses {
         match frame {
             Some(Downstream::Headers) => Ok(Frame::data(Bytes::new())),
             Some(Downstream::Message(bytes, message, _share)) => {
-                let Call { client, number, .. } = &self.call;
-                self.call.record(&bytes, format_args!("{client} #{number} ok {}", shown(&message)));
+                let event =
+                    || self.call.returned(CallOutcome::Ok, format!("ok {}", shown(&message)));
+                self.call.record(&bytes, event);
                 self.observed.iter().for_each(|observed| observed.on_response(&bytes));
                 let length = (bytes.len() as u32).to_be_bytes();
                 Ok(Frame::data([&[0][..], &length, &bytes].concat().into()))
@@ -279,12 +287,14 @@ impl Responses {
             return status;
         }
         let (code, message) = (status.code(), status.message());
-        let outcome = match code {
+        let (outcome, word) = match code {
             Code::Ok => return status,
-            Code::Unknown | Code::Unavailable | Code::DeadlineExceeded => "unknown",
-            _ => "refused",
+            Code::Unknown | Code::Unavailable | Code::DeadlineExceeded => {
+                (CallOutcome::Unknown, "unknown")
+            }
+            _ => (CallOutcome::Rejected, "refused"),
         };
-        self.log(code as u64, format_args!("{outcome}: {message} ({code:?})"));
+        self.log(code as u64, outcome, format_args!("{word}: {message} ({code:?})"));
         self.record_error(message);
         status
     }
@@ -295,9 +305,8 @@ impl Responses {
         *lock(&sim.0.last_error) = Some(format!("{path} of {client} at {time:.3} s: {message}"));
     }
 
-    fn log(&self, digest: u64, text: fmt::Arguments<'_>) {
-        let Call { sim, client, number, .. } = &self.call;
-        sim.record_call(digest, false, format_args!("{client} #{number} {text}"));
+    fn log(&self, digest: u64, outcome: CallOutcome, text: fmt::Arguments<'_>) {
+        self.call.sim.record_call(digest, false, || self.call.returned(outcome, text.to_string()));
     }
 }
 
@@ -305,7 +314,11 @@ impl Drop for Responses {
     fn drop(&mut self) {
         if self.stage == Stage::Waiting {
             if self.observed.is_none() {
-                self.log(0, format_args!("unknown: the client stopped waiting"));
+                self.log(
+                    0,
+                    CallOutcome::Unknown,
+                    format_args!("unknown: the client stopped waiting"),
+                );
                 self.record_error("the client stopped waiting");
             }
             self.requests.send(Upstream::Reset);

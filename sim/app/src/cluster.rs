@@ -15,6 +15,7 @@ use quorate_core::router::{Call, Caller, Request, Response};
 use quorate_core::watch::{CloseReason, StreamId, WatchInput};
 use quorate_sim::plan::Settings;
 use quorate_sim::run::world::session::{Output, Session};
+use quorate_timeline::{Category, Event, Kind, Lane};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::runtime::timeout;
@@ -90,9 +91,14 @@ impl Cluster {
         self.session.try_lock().is_err()
     }
 
-    /// Adds a line to the timeline. `digest` stands for it when two runs are compared.
-    pub(crate) fn log(&self, digest: u64, line: fmt::Arguments<'_>) {
-        self.with(|session| session.log(digest, line));
+    /// Adds an event to the timeline. `digest` stands for it when two runs are compared.
+    pub(crate) fn log(&self, digest: u64, event: impl FnOnce() -> Event) {
+        self.with(|session| session.log(digest, event));
+    }
+
+    /// Adds an event that only a person reads.
+    pub(crate) fn note(&self, lane: Lane, category: Category, text: fmt::Arguments<'_>) {
+        self.log(0, || Event::new(lane, Kind::Other(category), text.to_string()));
     }
 
     /// Returns a member's current process, if it accepts connections.

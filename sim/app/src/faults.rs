@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_sim::plan::{Direction, FaultKind, InFlight, Target};
 use quorate_sim::run::world::session::Session;
+use quorate_timeline::{Event, Lane};
 use tokio::sync::Notify;
 
 use crate::cluster::{Cluster, MEMBERS, lock};
@@ -55,7 +56,13 @@ pub struct ClientId(pub(crate) usize);
 
 impl fmt::Display for ClientId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "c{}", self.0)
+        self.lane().fmt(f)
+    }
+}
+
+impl ClientId {
+    pub(crate) fn lane(self) -> Lane {
+        Lane::Client(self.0)
     }
 }
 
@@ -232,7 +239,8 @@ impl Injector {
     /// Begins a fault of a client, and returns its number for [`Self::end`].
     pub(crate) fn begin(&self, fault: Fault) -> u32 {
         let id = self.next_id();
-        self.cluster.log(id.into(), format_args!("begin fault {id} {}", fault.describe()));
+        self.cluster
+            .log(id.into(), || Event::fault_begins(id.into(), fault.describe().to_string()));
         lock(&self.state).active.insert(id, fault);
         self.apply(fault);
         id
@@ -240,7 +248,7 @@ impl Injector {
 
     pub(crate) fn end(&self, id: u32) {
         let Some(fault) = lock(&self.state).active.remove(&id) else { return };
-        self.cluster.log(id.into(), format_args!("end fault {id}"));
+        self.cluster.log(id.into(), || Event::fault_ends(id.into()));
         self.apply(fault);
     }
 

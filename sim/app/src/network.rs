@@ -6,7 +6,7 @@
 //! ```
 //! As over TCP, frames are delayed or the call breaks, but no frame is skipped or reordered.
 
-use std::fmt::{self, Debug};
+use std::fmt::Debug;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_sim::base::keyed_rng::{KeyedRng, fold};
 use quorate_sim::run::world::session::catch;
+use quorate_timeline::{CallOutcome, Category, Event, Lane};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::{Code, Status};
 
@@ -112,11 +113,16 @@ impl Call {
     }
 
     /// Records a message in either direction.
-    pub(crate) fn record(&self, message: &[u8], line: fmt::Arguments<'_>) {
+    pub(crate) fn record(&self, message: &[u8], event: impl FnOnce() -> Event) {
         self.sim.0.traffic.fetch_add(message.len().max(MIN_MESSAGE_BYTES) as u64, Relaxed);
         // The ports in a member list differ between runs.
         let digest = if self.method.path() == MEMBER_LIST { 0 } else { fold(message) };
-        self.sim.record_call(digest, self.method.path() == KEEP_ALIVE, line);
+        self.sim.record_call(digest, self.method.path() == KEEP_ALIVE, event);
+    }
+
+    /// Returns the event in which the client learns an outcome.
+    pub(crate) fn returned(&self, outcome: CallOutcome, result: String) -> Event {
+        Event::returned(self.client.lane(), self.number, outcome, result)
     }
 
     fn pipe<T>(&self) -> (Sender<T>, Receiver<T>) {
@@ -193,7 +199,7 @@ impl Call {
         }
         if is_lost {
             let line = format_args!("the response to #{} of {} is lost", self.number, self.client);
-            self.sim.0.cluster.log(self.number, line);
+            self.sim.0.cluster.note(Lane::Outside, Category::Faults, line);
         }
         is_lost
     }

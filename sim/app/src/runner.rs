@@ -17,8 +17,10 @@ use std::{io, thread};
 
 use quorate_seeds::selected_seeds;
 use quorate_sim::base::violation::Invariant;
-use quorate_sim::report::page::Recorder;
-use quorate_sim::run::world::session::{Session, catch, watchdog};
+use quorate_sim::base::watchdog::{self, Limits};
+use quorate_sim::report::page::page;
+use quorate_sim::report::recorder::Recorder;
+use quorate_sim::run::world::session::{Session, catch};
 use tokio::sync::oneshot;
 
 use crate::aimed::leases;
@@ -256,7 +258,7 @@ impl Test {
         };
         let runtime = Runtime::new(seed);
         let recorder = replay.map(|_| Recorder::default());
-        let reader = recorder.as_ref().map(|it| it.reader(None));
+        let reader = recorder.as_ref().map(Recorder::reader);
         let session = Session::new(seed, reader);
         let sim = runtime.block_on(async {
             Sim::new(Cluster::new(session, Duration::ZERO), Arc::clone(errors), options)
@@ -264,9 +266,12 @@ impl Test {
         let (cluster, injector) = (&sim.0.cluster, &sim.0.injector);
         let (watched, command) = (Arc::clone(cluster), errors.replay_command.clone());
         errors.observe_panics();
-        let _watchdog = watchdog(move |stuck| {
+        let _watchdog = watchdog::watch(Limits::SEARCH, move |stuck| {
             let culprit = if watched.is_busy() { Culprit::Cluster } else { Culprit::Application };
-            format!("seed {seed}: {culprit} failed: {}\nreplay: {command}", stuck.what)
+            format!(
+                "seed {seed}: {culprit} failed: {}\n{}replay: {command}",
+                stuck.what, stuck.backtrace
+            )
         });
 
         // After a panic, madsim drops this future only in the next `block_on`.
@@ -317,7 +322,8 @@ impl Test {
             }
             (_, None) => return Ok(()),
         };
-        let page = recorder.map(|it| it.page(&plan, &errors.replay_command, &outcome));
+        let page =
+            recorder.map(|it| page(&plan, &errors.replay_command, &outcome, &it.take().events));
         failed(culprit, message, time, page)
     }
 

@@ -12,6 +12,7 @@ use quorate_core::api::etcdserverpb::CompactionRequest;
 use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::Request;
 use quorate_sim::base::keyed_rng::KeyedRng;
+use quorate_timeline::{Category, Event, Lane};
 use tokio::sync::{Notify, oneshot};
 
 use crate::aimed::{Aim, time_left};
@@ -95,7 +96,7 @@ impl Sim {
     ) -> Process<T> {
         let node = Node::new(name);
         let id = self.0.injector.add_client(node.clone());
-        self.0.cluster.log(0, format_args!("{id} starts as {name}"));
+        self.0.cluster.note(id.lane(), Category::Clients, format_args!("starts as {name}"));
         lock(&self.0.journal).processes.push(format!("{id} is {name}"));
         self.0.injector.background.spawn(seeded::disturb_client(self.clone(), id));
         let (sim, name, (sender, result)) = (self.clone(), name.to_owned(), oneshot::channel());
@@ -117,7 +118,7 @@ impl Sim {
                     sim.fail(error);
                 }
             }
-            sim.0.cluster.log(0, format_args!("{id} exits"));
+            sim.0.cluster.note(id.lane(), Category::Clients, format_args!("exits"));
             sim.0.injector.kill(id);
         });
         Process { sim: self.clone(), id, result }
@@ -239,12 +240,13 @@ impl Sim {
     }
 
     /// Adds a request or a response to the timeline and, unless it is routine, to the journal.
-    pub(crate) fn record_call(&self, digest: u64, is_routine: bool, line: fmt::Arguments<'_>) {
+    pub(crate) fn record_call(&self, digest: u64, is_routine: bool, event: impl FnOnce() -> Event) {
         if is_routine || !self.0.options.records_calls {
-            return self.0.cluster.log(digest, line);
+            return self.0.cluster.log(digest, event);
         }
-        let line = line.to_string();
-        self.0.cluster.log(digest, format_args!("{line}"));
+        let event = event();
+        let line = format!("{} {}", event.lane, event.text);
+        self.0.cluster.log(digest, || event);
         lock(&self.0.journal).add_call(self.0.cluster.elapsed(), &line);
     }
 
@@ -280,7 +282,11 @@ impl Sim {
         let state = cluster.with(|session| (session.leader(), session.revision() - retained));
         let Some((Some(leader), revision @ 1..)) = state else { return false };
         let Some(server) = cluster.connect(leader) else { return false };
-        cluster.log(0, format_args!("compact up to revision {revision}"));
+        cluster.note(
+            Lane::Outside,
+            Category::Faults,
+            format_args!("compact up to revision {revision}"),
+        );
         let request = Request::Compact(CompactionRequest { revision, physical: false });
         tokio::select! {
             biased;
@@ -328,7 +334,7 @@ impl<T> Process<T> {
 
     /// Kills the process. Its calls and streams are canceled, and its leases are left to expire.
     pub fn kill(self) {
-        self.sim.0.cluster.log(0, format_args!("{} is killed", self.id));
+        self.sim.0.cluster.note(self.id.lane(), Category::Clients, format_args!("is killed"));
         self.sim.0.injector.kill(self.id);
     }
 }

@@ -15,6 +15,8 @@ use crate::workspace::{read, target_directory};
 /// The short plans. The name of each starts with the number of the exercise that it targets.
 const PLANS: &str = "sim/bugs/exercises";
 const RANDOM_PLANS: u64 = 16;
+/// One engine is enough, and halves the time.
+const RAW: &str = "--engine=raw";
 const SHRINK_SECONDS: &str = "10";
 /// One simulation takes a few seconds at most. Elapsed time would also count a busy machine.
 const CPU_SECONDS: u32 = 60;
@@ -73,7 +75,7 @@ impl<'a> Grader<'a> {
         println!("Running {} simulations...", plans.len() + DIRECT_TESTS.len());
         for plan in plans {
             let (has_passed, text) =
-                self.simulate(&["run", "--quiet", "--plan", &plan.to_string_lossy()])?;
+                self.simulate(&["run", "--quiet", RAW, "--plan", &plan.to_string_lossy()])?;
             if !has_passed {
                 println!("FAILED: {}", self.heading(&text));
                 return Ok(Some(Failure::Plan(plan)));
@@ -113,24 +115,18 @@ impl<'a> Grader<'a> {
         let file = |extension| format!("{}/counterexample.{extension}", self.output.display());
         let (plan, page) = (file("plan"), file("html"));
         println!("Shrinking the simulation...\n");
-        let shrink = ["shrink", "--plan", &failing, "--out", &plan, "--seconds", SHRINK_SECONDS];
+        let shrink =
+            ["shrink", RAW, "--plan", &failing, "--out", &plan, "--seconds", SHRINK_SECONDS];
         let (is_shrunk, text) = self.simulate(&shrink)?;
         if !is_shrunk {
             return Err(text.into());
         }
-        let (_, text) = self.simulate(&["run", "--quiet", "--plan", &plan, "--html", &page])?;
         print!("{}", explanation(&text));
         self.show_printed(&plan)?;
         // The page suggests `make sim`, which would run the real code.
-        let mut html = read(&page)?;
-        let suggestion = format!("make sim PLAN={} ", shlex::try_quote(&plan)?);
-        if let Some(start) = html.find(&suggestion)
-            && let Some(len) = html[start..].find('"')
-        {
-            let command = format!("make exercise N={}", self.exercise.number);
-            html.replace_range(start..start + len, &command);
-        }
-        fs::write(&page, html)?;
+        let suggestion = format!("make sim PLAN={}", shlex::try_quote(&plan)?);
+        let command = format!("make exercise N={}", self.exercise.number);
+        fs::write(&page, read(&page)?.replace(&suggestion, &command))?;
         let replay = command_line(&self.simulator, &["run", "--plan", &plan])?;
         println!("\ntimeline: {page}\nreplay:   {replay}");
         Ok(())
@@ -138,7 +134,7 @@ impl<'a> Grader<'a> {
 
     /// Shows the last lines that the learner's code prints in a run, if there are any.
     fn show_printed(&self, plan: &str) -> Result<()> {
-        let (_, trace) = self.simulate(&["run", "--plan", plan])?;
+        let (_, trace) = self.simulate(&["run", RAW, "--plan", plan])?;
         let printed = printed_lines(&trace);
         if !printed.is_empty() {
             let (last, file) =
@@ -214,7 +210,8 @@ fn printed_lines(trace: &str) -> Vec<String> {
     // The summary after the verdict repeats some events.
     let trace = trace.rsplit_once("\nverdict: ").map_or(trace, |(events, _)| events);
     for line in trace.lines() {
-        let mut words = line.split_whitespace();
+        // An event begins with its number and its time.
+        let mut words = line.split_whitespace().skip(1);
         let time = words.next().and_then(|word| word.split_once('.'));
         let is_number = |digits: &str| digits.parse::<u64>().is_ok();
         match (time, &event) {
@@ -254,8 +251,8 @@ mod tests {
 
     #[test]
     fn printed_lines_are_those_between_events() {
-        let trace = "seed 1\n   0.000010 n2 start 1\n1.5 votes\n   0.000020 heal\n\
-                     verdict: VIOLATION\nLast events:\n  0.000020 heal\n";
+        let trace = "seed 1\n  1   0.000010 n2 start 1\n1.5 votes\n  2   0.000020 heal\n\
+                     verdict: VIOLATION\nHistory:\n  2  0.000020 heal\n";
         assert_eq!(printed_lines(trace), ["after 0.000010 n2: 1.5 votes"]);
     }
 }

@@ -133,7 +133,19 @@ impl<'a> Grader<'a> {
         }
         self.check_determinism(stage)?.inspect(|warning| say(format_args!("Warning: {warning}.")));
         say(format_args!("{stage}: passed {} seeds in {:.0?}", self.seeds(), started.elapsed()));
+        self.remove_outdated_page();
         Ok(true)
+    }
+
+    /// Removes the page of an earlier failure, but no other file of that name.
+    fn remove_outdated_page(&self) {
+        let file = &self.args.html;
+        let is_page = file.is_file()
+            && fs::read_to_string(file)
+                .is_ok_and(|text| text.contains(quorate_timeline::SIGNATURE));
+        if is_page && let Err(error) = fs::remove_file(file) {
+            say(format_args!("Warning: cannot remove the outdated {}: {error}.", file.display()));
+        }
     }
 
     fn replay(&self, stage: Stage) -> Result<bool, Abort> {

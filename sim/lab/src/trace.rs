@@ -1,6 +1,6 @@
-//! Everything that happened in a run, and its lines in the words of the timeline page.
+//! Everything that happened in a run.
 
-use quorate_timeline::Log;
+use quorate_timeline::{Event, Log};
 
 use crate::checks::Property;
 use crate::protocol::{Input, Message, Millis, NodeId, Report, excerpt};
@@ -31,12 +31,13 @@ pub(crate) enum Record {
         values: String,
     },
     Node(NodeId, String),
+    Applied(NodeId, String),
     Killed {
         node: NodeId,
         lost_writes: usize,
     },
-    /// Something that a client does or learns, with its lane.
-    Client(u64, String),
+    /// A client sends a request, or learns its outcome.
+    Client(Event),
     /// Fault 0 is a partition that the lab adds to the plan.
     FaultBegins {
         number: u64,
@@ -101,7 +102,7 @@ impl Trace {
                 Record::Input(node, Input::Timer(name)) => format!("n{node} timer {name}"),
                 Record::Send(Message { from, to, .. }) => format!("n{from} sends to n{to}"),
                 Record::Report(node, report) => format!("n{node} {}", state(report)),
-                Record::Client(_, text) => text.clone(),
+                Record::Client(event) => event.text.clone(),
                 _ => return None,
             };
             Some(format!("{at} ms: {text}"))

@@ -21,6 +21,7 @@ use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
 use quorate_sim::plan::generator::Generated;
 use quorate_sim::plan::text::Parsed;
+use quorate_sim::run::Engine;
 use quorate_sim::search::bugs::has_planted_bugs;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -78,6 +79,10 @@ impl Playground {
                 // Lessons and clicks append lines, which may override settings.
                 let Parsed { plan, warnings, .. } =
                     Parsed::lenient(&text).map_err(|error| error.to_string())?;
+                if plan.engine() != Engine::Raw {
+                    return Err("the playground has only the raw engine; remove the `engine` line"
+                        .to_owned());
+                }
                 let lesson = lesson.map(|name| lessons::find(&name)).transpose()?;
                 let goal = lesson.map(|lesson| match &lesson.flaw {
                     Some(flaw) if flawed => flaw.damage,

@@ -6,6 +6,7 @@ use quorate_sim::base::counters::{Counter, Counters};
 use quorate_sim::plan::Plan;
 use quorate_sim::run::Outcome;
 use quorate_sim::run::world::{Look, RaftState};
+use quorate_timeline::{Event, Kind, STARTING};
 
 /// What has happened so far.
 #[derive(Debug, Default)]
@@ -38,7 +39,7 @@ pub(crate) struct Milestones {
     has_rejoined_after_pre_vote: bool,
     /// The leaders that have a successor, and the operations that have read from one.
     deposed: Vec<usize>,
-    reads_at_deposed: Vec<String>,
+    reads_at_deposed: Vec<u64>,
     has_ended_read_at_deposed_leader: bool,
     highest_version: i64,
     max_voters: usize,
@@ -59,21 +60,20 @@ impl Milestones {
     }
 
     /// Records a line of the trace.
-    pub(crate) fn read(&mut self, line: &str) {
-        let is_denial = line.contains(" receive ") && line.ends_with(" RequestVoteResponse no");
-        self.has_denied_vote |= is_denial;
-        self.has_denied_vote_after_restart |= is_denial && self.has_restarted;
-        match Vec::from_iter(line.split_whitespace().skip(2))[..] {
-            ["start", "2", ..] => self.has_restarted = true,
-            ["asks", name, op, "range", _]
-                if self.deposed.iter().any(|it| name == format!("n{}", it + 1)) =>
-            {
-                self.reads_at_deposed.push(op.to_owned());
+    pub(crate) fn read(&mut self, event: &Event) {
+        if let Kind::Receive { message } = &event.kind {
+            let is_denial = message == "RequestVoteResponse" && event.text.ends_with(" no");
+            self.has_denied_vote |= is_denial;
+            self.has_denied_vote_after_restart |= is_denial && self.has_restarted;
+        } else if let Kind::Role { role: STARTING, .. } = event.kind {
+            self.has_restarted |= event.time > 0;
+        } else if let Kind::Call { number, request } = &event.kind {
+            let is_plain_read = matches!(Vec::from_iter(request.split(' '))[..], ["range", _]);
+            if is_plain_read && event.members().any(|member| self.deposed.contains(&member)) {
+                self.reads_at_deposed.push(*number);
             }
-            [op, ..] if self.reads_at_deposed.iter().any(|it| it == op) => {
-                self.has_ended_read_at_deposed_leader = true;
-            }
-            _ => {}
+        } else if let Kind::Return { number, .. } = event.kind {
+            self.has_ended_read_at_deposed_leader |= self.reads_at_deposed.contains(&number);
         }
     }
 

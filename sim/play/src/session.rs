@@ -8,10 +8,12 @@ use std::fmt;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
 use quorate_sim::plan::Plan;
-use quorate_sim::report::page::{Recorder, Story, verdict};
+use quorate_sim::report::page::verdict;
+use quorate_sim::report::recorder::Recorder;
 use quorate_sim::run::Outcome;
 use quorate_sim::run::engine::raw::Steps;
 use quorate_sim::run::world::{ElectionTimer, Look, RaftState, World};
+use quorate_timeline::Story;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -26,7 +28,7 @@ pub(crate) struct Session {
     steps: Option<Steps>,
     outcome: Option<Outcome>,
     now: Micros,
-    lines: Recorder,
+    recorder: Recorder,
     story: Story,
     views: Changes<Look>,
     states: Changes<RaftState>,
@@ -73,14 +75,14 @@ impl fmt::Debug for Session {
 impl Session {
     /// Creates a run that has not processed any event yet.
     pub(crate) fn new(plan: Plan, bug: Option<Bug>, goal: Option<Goal>) -> Self {
-        let lines = Recorder::default();
-        let world = World::new(plan.clone(), bug, Some(lines.reader(None)));
+        let recorder = Recorder::default();
+        let world = World::new(plan.clone(), bug, Some(recorder.reader()));
         Self {
             steps: Some(Steps::new(world)),
             outcome: None,
             now: 0,
-            lines,
-            story: Story::new(&plan),
+            recorder,
+            story: Story::new(plan.settings.machines()),
             views: Changes::new(&plan),
             states: Changes::new(&plan),
             timers: Changes::new(&plan),
@@ -121,18 +123,18 @@ impl Session {
         update
     }
 
-    /// Records what the last event changed. Only timers change without a line in the trace.
+    /// Records what the last step changed. Only timers change without an event in the trace.
     fn observe(&mut self) {
         let Some(steps) = &self.steps else { return };
         let world = steps.world();
         self.timers.update(self.now, |member| world.election_timer(member));
-        let lines = self.lines.take();
-        if lines.is_empty() {
+        let events = self.recorder.take().events;
+        if events.is_empty() {
             return;
         }
-        for line in &lines {
-            self.story.add(line);
-            self.milestones.read(line);
+        for event in &events {
+            self.story.add(event);
+            self.milestones.read(event);
         }
         self.views.update(self.now, |member| world.look(member));
         self.states.update(self.now, |member| world.raft_state(member));
@@ -149,7 +151,7 @@ impl Session {
     fn end(&mut self) {
         let Some(steps) = self.steps.take() else { return };
         let outcome = steps.close();
-        self.lines.take().iter().for_each(|line| self.story.add(line));
+        self.recorder.take().events.iter().for_each(|event| self.story.add(event));
         self.milestones.end(&outcome);
         self.check_goal();
         self.outcome = Some(outcome);

@@ -1,5 +1,5 @@
 //! Runs the playground in a real browser: clicks reach each lesson's goal, the checkers pass, and
-//! the page displays the state of Figure 2 (`figure2.js`).
+//! the page displays the state of Figure 2 (`figure2.js`). The same for the page of a failed run (`timeline.js`).
 //!
 //! ```text
 //!   target/play/index.html + clicks.js --served on loopback--> headless Chromium --results--> here
@@ -14,7 +14,9 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use quorate_sim::plan::Plan;
-use quorate_sim::run::{Engine, simulate};
+use quorate_sim::report::page::page;
+use quorate_sim::report::recorder::Recorder;
+use quorate_sim::run::{Engine, simulate, simulate_cluster};
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -67,12 +69,33 @@ fn lessons_are_done_by_clicks() {
     }
     let found = results["bug"]["verdict"].as_str().unwrap_or_default();
     assert!(found.starts_with("Violation of linearizability"), "a planted bug: {found}");
-    assert!(found.contains("(c0: range k1, 14.") && !found.contains("operation 1"), "{found}");
+    assert!(
+        found.contains("a request (range k1, 14.") && !found.contains("operation 1"),
+        "{found}"
+    );
     assert_eq!(results["bug"]["badge"], "Planted bug: read-without-quorum ✕");
     assert!(results["bug"]["now"].as_f64().is_some_and(|now| now < 20e6), "the page stops at once");
     assert_eq!(results["undo"], 1);
     assert_eq!(results["link"], true);
     assert_eq!(results["numbers"], serde_json::json!([5, 5]), "requests, and their numbers");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_browser_opens_a_timeline_on_the_history_of_its_failure() {
+    let text = "quorate plan 4; members 7; duration 8s; lock-clients 2; unfenced-writes on; \
+                recovery-check off; fault 1 at 100ms for 1s crash leader; \
+                fault 2 at 2s for 1s power-loss 1";
+    let mut plan: Plan = text.replace(';', "\n").parse().expect("a plan");
+    let mut pages = (1..200).map(|seed| {
+        plan.settings.seed = seed;
+        let recorder = Recorder::default();
+        let outcome = simulate_cluster(plan.clone(), Engine::Raw, None, Some(recorder.reader()));
+        page(&plan, "a test", &outcome, &recorder.take().events)
+    });
+    let page = pages.find(|page| page.contains(r#""members":[6]"#)).expect("n7 is accused");
+    let script = format!("<script>{}</script></body>", include_str!("timeline.js"));
+    assert_eq!(results_of(&page.replace("</body>", &script))["error"], Value::Null);
 }
 
 /// Opens the page in a browser, and waits for the results that it posts.

@@ -167,9 +167,9 @@ function watchOf(client) {
 /// The plan's lock clients take no actions of the user, so their cards only show their last steps.
 function lockCards() {
   const steps = new Map();
-  for (const event of events.filter(event => event.lane < 0)) {
-    const [, number, step] = /^lock client (\d+):? (.*)/.exec(event.text) ?? [];
-    if (step) steps.set(number, step.replace(/^has .*/, "has the lock"));
+  for (const event of events.filter(event => laneOf.get(event.lane)?.isNamed && !event.op)) {
+    const [, number] = /^lock client (\d+)/.exec(nameOf(event)) ?? [];
+    if (number) steps.set(number, event.text.replace(/^has .*/, "has the lock").replace(/^begins /, ""));
   }
   return [...steps].sort().map(([number, step]) => {
     const card = make("span", { className: "client" }, make("b", {}, `${say("lock client")} ${number} `), make("small", {}, say(step)));

@@ -68,13 +68,13 @@ function takeIn(news) {
   [told.kinds, told.spans, told.faults, told.done] = [news.kinds, news.spans, news.faults, news.done];
   clock.computed = news.now;
   if (news.end) told.end = news.end;
-  news.events.forEach(([at, lane, kind, said], place) => {
-    if (typeof said === "number") {
-      const flight = flights.find(flight => flight.place === said);
-      if (flight && !flight.arrives) [flight.arrives, flight.to] = [at, lane];
-    } else if (news.kinds[kind][1] && said.startsWith("send")) {
-      const to = Number(/-> n?(\d+)/.exec(said)?.[1]) - 1;
-      flights.push({ place: first + place, sent: at, arrives: null, from: lane, to, kind });
+  news.events.forEach(([at, lane, kind, , , cause, details], place) => {
+    if (details?.to !== undefined) {
+      flights.push({ place: first + place, sent: at, arrives: null, from: lane, to: details.to, kind });
+    } else if (news.kinds[kind][1]) {
+      // Events are numbered from 1.
+      const flight = flights.find(flight => flight.place === cause - 1);
+      if (flight && !flight.arrives) flight.arrives = at;
     }
   });
 }
@@ -245,7 +245,7 @@ async function endFaults() {
 }
 
 /// Rewrites a checker's verdict with the page's keys and times, and without the numbers of operations and rules.
-const inPageWords = what => what.replace(/^(illegal|K\d): /, "").replace(/operation \d+ \(([^:]+): /g, "a request ($1: ")
+const inPageWords = what => what.replace(/^(illegal|K\d): /, "").replace(/operation \d+ \(/g, "a request (")
   .replace(/"k0(\d)"/g, "k$1").replace(/(\d+) to (\d+) us\b/g, "$1 us to $2 us")
   .replace(/\b(\d+) ?us\b/g, (_, micros) => `${(micros / 1e6).toFixed(3)} s`);
 

@@ -1,10 +1,11 @@
 //! What every other module uses: time, seeded randomness, IDs, counters and violations.
 
+pub mod backtrace;
 pub mod bug;
 pub mod counters;
-pub mod cpu_time;
 pub(crate) mod ddmin;
 pub(crate) mod decimal;
+pub(crate) mod engine;
 pub(crate) mod fast_map;
 pub(crate) mod ids;
 pub mod keyed_rng;
@@ -12,7 +13,10 @@ pub mod overlaps;
 pub(crate) mod panics;
 pub mod shell;
 pub(crate) mod spec;
+pub(crate) mod subjects;
 pub mod time;
 pub mod trace;
+pub mod usage;
 pub mod violation;
-pub(crate) mod watchdog;
+pub mod watchdog;
+pub(crate) mod wording;

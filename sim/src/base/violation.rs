@@ -2,12 +2,16 @@
 
 use std::fmt;
 
+use quorate_timeline::Subject;
+use serde::{Deserialize, Serialize};
+
+use super::backtrace::Backtrace;
 use super::time::{Micros, Span};
 
 macro_rules! invariants {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
         /// What must hold in every run.
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
         pub enum Invariant {
             $($(#[doc = $doc])+ $variant,)+
         }
@@ -182,6 +186,8 @@ invariants! {
     SmallWorlds = "component guarantee",
     /// No assertion fails, and nothing panics.
     Assertion = "assertion",
+    /// Every step finishes with limited CPU time and memory, and simulated time advances.
+    Termination = "termination",
     /// Members make progress: after the faults, a leader is elected and every client is served.
     Liveness = "liveness",
     /// The cache evicts only values that the backend has, and shrinks to its capacity.
@@ -209,7 +215,7 @@ impl fmt::Display for Invariant {
 }
 
 /// An invariant that does not hold.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Violation {
     /// The invariant.
     pub invariant: Invariant,
@@ -217,13 +223,31 @@ pub struct Violation {
     pub what: String,
     /// When it happened, if the run continued and reported it only at the end.
     pub time: Option<Micros>,
+    /// What it concerns, the most specific first. If a check names no member, or nothing but
+    /// members, the step that failed supplies the rest.
+    #[serde(skip)]
+    pub subjects: Vec<Subject>,
+    /// The stack of a failed assertion or of an infinite loop.
+    #[serde(skip)]
+    pub backtrace: Backtrace,
 }
 
 impl Violation {
     /// Creates a violation that stops the run immediately.
     #[must_use]
     pub fn new(invariant: Invariant, what: String) -> Self {
-        Self { invariant, what, time: None }
+        Self { invariant, what, time: None, subjects: Vec::new(), backtrace: Backtrace::default() }
+    }
+
+    /// Adds subjects, whose history a summary then shows.
+    #[must_use]
+    pub fn about(mut self, subjects: impl IntoIterator<Item = Subject>) -> Self {
+        for subject in subjects {
+            if !self.subjects.contains(&subject) {
+                self.subjects.push(subject);
+            }
+        }
+        self
     }
 
     /// Whether the cluster's plan can be shrunk to this failure. Small worlds do not use that plan.

@@ -1,12 +1,14 @@
 //! `quorate-sim bugs`: finds and shrinks every planted bug, and replays the stored plans that name
 //! one.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
 use clap::Args;
 use quorate_sim::base::bug::Bug;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::Engine;
 use quorate_sim::search::bugs::{self, Hunt, Seeds};
 use quorate_sim::search::parallel::in_order;
@@ -16,6 +18,7 @@ use quorate_sim::search::sweep::Sweep;
 
 use super::shrink::runs_bar;
 use super::source::read_plan;
+use super::worker::Worker;
 use crate::{CliError, CliResult, check_build, file_error, text_file};
 
 #[derive(Args)]
@@ -77,7 +80,11 @@ fn hunt_each(selected: &[Bug], args: &BugsArgs) -> Result<Vec<Hunt>, CliError> {
         let mut hunt = bugs::hunt(*bug, recorded, &sweep, &|| bar.inc(1));
         if args.seconds > 0 {
             let time = Duration::from_secs(args.seconds);
-            hunt.shrink(Budget { time, ..Budget::default() }, &mut |_, _| bar.inc(1));
+            let mut each = |_, _: &Plan| {
+                bar.inc(1);
+                ControlFlow::Continue(())
+            };
+            hunt.shrink(Budget { time, ..Budget::default() }, &mut Worker::default(), &mut each);
         }
         hunt
     };

@@ -13,6 +13,7 @@ use quorate_sim::plan::Plan;
 use quorate_sim::run::Engine;
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::search::sweep::Sweep;
+use quorate_timeline::Event;
 
 use crate::{CliError, CliResult, progress};
 
@@ -59,7 +60,8 @@ pub(crate) fn coverage(args: &CoverageArgs) -> CliResult {
 }
 
 fn replay_matches(seed: u64) -> bool {
-    let reader = |line: &str| assert!(!line.contains('\n'), "{line:?} is more than one line");
+    let reader =
+        |event: Event| assert!(!event.text.contains('\n'), "{event} is more than one line");
     let hash = |reader| simulate_cluster(Plan::draw(seed), Engine::Raw, None, reader).hash;
     hash(Some(Box::new(reader))) == hash(None)
 }

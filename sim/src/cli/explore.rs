@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use quorate_sim::base::bug::Bug;
-use quorate_sim::report::summary::Replay;
+use quorate_sim::report::replay::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::search::explore::compare::{Comparison, Cost, Way};
 use quorate_sim::search::explore::{FOLDER, Finding, Search};
@@ -88,8 +88,9 @@ fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
     let saved = found.save(&args.folder, args.bug);
     say!("{}", saved.map_err(|error| file_error(&args.folder, &error))?);
     let origin = Origin::File(found.file(&args.folder));
-    if let Some(summary) = Replay::new(found.plan.clone(), origin, Engine::Raw, args.bug).summary()
-    {
+    let plan = found.plan.clone();
+    let replay = Replay { plan, origin, engine: Engine::Raw, planted: args.bug };
+    if let Some(summary) = replay.summary() {
         say!("\n{summary}");
     }
     Ok(())

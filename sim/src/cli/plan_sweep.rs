@@ -7,12 +7,12 @@ use std::sync::{Mutex, PoisonError};
 use indicatif::ProgressBar;
 use quorate_sim::plan::text::Parsed;
 use quorate_sim::plan::{Ignored, Plan};
+use quorate_sim::report::replay::Replay;
 use quorate_sim::report::skipped::WarningCounts;
-use quorate_sim::report::summary::Replay;
+use quorate_sim::run::Engine;
 use quorate_sim::search::origin::Origin;
 use quorate_sim::search::sweep::{Failure, Sweep, Tally};
 
-use super::shrink::shrink_plan;
 use super::source::{parse_plan, read_text, warn};
 use crate::CliError;
 
@@ -25,22 +25,30 @@ pub(crate) struct PlanSweep<'a> {
     /// The plan stays text, because `workload` expands differently for each seed.
     text: String,
     pub ignored: Ignored,
+    pub engine: Engine,
 }
 
 impl<'a> PlanSweep<'a> {
     /// Fails if the plan is invalid.
-    pub(crate) fn read(file: &'a Path, ignored: Option<Ignored>) -> Result<Self, CliError> {
+    pub(crate) fn read(
+        file: &'a Path,
+        ignored: Option<Ignored>,
+        engine: Option<Engine>,
+    ) -> Result<Self, CliError> {
         let text = read_text(file)?;
         let Parsed { mut plan, warnings, .. } = parse_plan(file, &text)?;
         plan.settings.ignore.replace(ignored);
         warn(file, &warnings);
-        Ok(Self { file, text, ignored: plan.settings.ignore })
+        let engine = engine.unwrap_or(plan.engine());
+        Ok(Self { file, text, ignored: plan.settings.ignore, engine })
     }
 
     fn plan(&self, seed: u64) -> Plan {
         let text = format!("{}\nseed {seed}", self.text);
         let mut plan = Parsed::lenient(&text).expect("a valid plan can run with any seed").plan;
         plan.settings.ignore = self.ignored;
+        // A replay tries the raw engine first.
+        plan.settings.engine = (self.engine != Engine::Raw).then_some(self.engine);
         plan
     }
 
@@ -73,12 +81,7 @@ impl<'a> PlanSweep<'a> {
 
     pub(crate) fn replay(&self, failure: &Failure) -> Replay {
         let Failure { seed, engine, planted, .. } = *failure;
-        Replay::new(self.plan(seed), Origin::File(self.saved(seed)), engine, planted)
-    }
-
-    pub(crate) fn shrink(&self, failure: &Failure) -> Result<(), CliError> {
-        let (plan, origin) = (self.plan(failure.seed), Origin::File(self.saved(failure.seed)));
-        shrink_plan(plan, origin, failure.planted)
+        Replay { plan: self.plan(seed), origin: Origin::File(self.saved(seed)), engine, planted }
     }
 
     fn saved(&self, seed: u64) -> PathBuf {

@@ -9,8 +9,8 @@
 use std::fmt::Write as _;
 
 use clap::Args;
-use quorate_sim::base::cpu_time::cpu_time;
 use quorate_sim::base::time::SECOND;
+use quorate_sim::base::usage::Usage;
 use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
 
@@ -61,9 +61,8 @@ pub(crate) struct SpeedArgs {
 /// Runs the benchmark plan with successive seeds, and prints the simulation speed.
 pub(crate) fn speed(args: &SpeedArgs) -> CliResult {
     check_build(args.engine, None)?;
-    let unknown = || CliError("cannot measure CPU time on this platform".to_owned());
     let mut plan = benchmark_plan();
-    let start = cpu_time().ok_or_else(unknown)?;
+    let start = Usage::now().cpu_time;
     let (mut simulated, mut seed) = (0, 0);
     let used = loop {
         seed += 1;
@@ -75,7 +74,7 @@ pub(crate) fn speed(args: &SpeedArgs) -> CliResult {
             )));
         }
         simulated += outcome.simulated;
-        let used = cpu_time().ok_or_else(unknown)?.saturating_sub(start);
+        let used = Usage::now().cpu_time.saturating_sub(start);
         if used.as_secs() >= args.seconds {
             break used.as_secs_f64();
         }

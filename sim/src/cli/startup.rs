@@ -2,19 +2,18 @@
 
 use std::fs;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 
 use clap::Args;
 use quorate_sim::base::bug::{Bug, bug_variable};
-use quorate_sim::base::trace::Reader;
-use quorate_sim::report::page::Recorder;
 use quorate_sim::report::summary::Summary;
-use quorate_sim::run::Engine;
 use quorate_sim::run::startup::StartupPlan;
+use quorate_sim::run::{Engine, Narrator};
 use quorate_sim::search::origin::Origin;
 
 use super::source::{read_text, warn};
-use crate::{CliResult, check_build, file_error, show};
+use crate::{CliError, CliResult, check_build, file_error, show};
 
 #[derive(Args)]
 pub(crate) struct StartupArgs {
@@ -48,7 +47,13 @@ pub(crate) fn startup(args: &StartupArgs) -> CliResult {
     let Plans { seed, plan, seeds } = &args.plans;
     let replay = |plan: StartupPlan, variable: String| {
         show(&plan);
-        run_and_report(args, &plan, &variable, Some(Box::new(|line| say!("{line}"))))
+        run_and_report(
+            args.bug,
+            args.out.as_deref(),
+            &plan,
+            &variable,
+            Some(Box::new(|line| say!("{line}"))),
+        )
     };
     let passed = if let Some(file) = plan {
         let parsed = StartupPlan::parse_with_warnings(&read_text(file)?);
@@ -58,8 +63,15 @@ pub(crate) fn startup(args: &StartupArgs) -> CliResult {
     } else if let Some(seed) = seed {
         replay(StartupPlan::draw(*seed), format!("SEED={seed}"))?
     } else {
-        let run =
-            |seed| run_and_report(args, &StartupPlan::draw(seed), &format!("SEED={seed}"), None);
+        let run = |seed| {
+            run_and_report(
+                args.bug,
+                args.out.as_deref(),
+                &StartupPlan::draw(seed),
+                &format!("SEED={seed}"),
+                None,
+            )
+        };
         let mut results = seeds.clone().unwrap_or_default().map(run);
         results.find(|result| !matches!(result, Ok(true))).unwrap_or(Ok(true))?
     };
@@ -69,26 +81,38 @@ pub(crate) fn startup(args: &StartupArgs) -> CliResult {
     Ok(passed)
 }
 
+/// Shrinks the startup plan of a seed that is known to fail, and saves it.
+pub(crate) fn shrink_seed(seed: u64, bug: Option<Bug>, out: &Path) -> Result<(), CliError> {
+    run_and_report(bug, Some(out), &StartupPlan::draw(seed), &format!("SEED={seed}"), None)
+        .map(drop)
+}
+
 /// Runs the plan that a make `variable` selects. If it fails, prints the shrunk plan and a summary.
 fn run_and_report(
-    args: &StartupArgs,
+    bug: Option<Bug>,
+    out: Option<&Path>,
     plan: &StartupPlan,
     variable: &str,
-    reader: Option<Reader>,
+    reader: Option<Narrator>,
 ) -> CliResult {
     let Err(violation) = plan.run(reader) else { return Ok(true) };
     say!("# verdict: {}\n# shrunk to:", violation.to_string().replace('\n', "\n# "));
-    let (shrunk, recorder) = (plan.shrink(violation.invariant), Recorder::default());
+    let shrunk = plan.shrink(violation.invariant);
     show(&shrunk);
-    let variables = match &args.out {
+    let variables = match out {
         Some(file) => {
             fs::write(file, shrunk.to_string()).map_err(|error| file_error(file, &error))?;
-            Origin::File(file.clone()).to_string()
+            Origin::File(file.to_owned()).to_string()
         }
         None => format!("{variable} OUT=small.plan"),
     };
-    let violation = shrunk.run(Some(recorder.reader(None))).err().unwrap_or(violation);
-    let next = format!("make startup {variables}{}", bug_variable(args.bug));
-    show(&Summary::of_startup(&shrunk, &violation, &recorder.take(), next).as_comments());
+    let (sender, steps) = mpsc::channel();
+    let narrator: Narrator = Box::new(move |step| _ = sender.send(step.to_owned()));
+    let violation = shrunk.run(Some(narrator)).err().unwrap_or(violation);
+    let next = format!("make startup {variables}{}", bug_variable(bug));
+    show(
+        &Summary::of_startup(&shrunk, &violation, &Vec::from_iter(steps.try_iter()), next)
+            .as_comments(),
+    );
     Ok(false)
 }

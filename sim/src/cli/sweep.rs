@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::SECOND;
-use quorate_sim::report::summary::Replay;
+use quorate_sim::report::replay::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::search::sweep::{Sweep, Tally};
 
@@ -25,9 +25,9 @@ pub(crate) struct SweepArgs {
     /// Run this plan file with each seed, and save the failing plans in target/sweep.
     #[arg(long)]
     plan: Option<PathBuf>,
-    /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
-    #[arg(long, default_value_t = Engine::Raw)]
-    engine: Engine,
+    /// Simulation engine: raw (an event queue) or madsim (async tasks). Default: the plan's, or raw.
+    #[arg(long)]
+    engine: Option<Engine>,
     /// Enable this planted bug (requires a build with planted bugs).
     #[arg(long = "bug")]
     planted: Option<Bug>,
@@ -48,12 +48,13 @@ pub(crate) struct SweepArgs {
 }
 
 pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
-    check_build(args.engine, args.planted)?;
-    let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
+    let read = |file| PlanSweep::read(file, args.ignore.checks, args.engine);
+    let file = args.plan.as_deref().map(read).transpose()?;
+    let engine = file.as_ref().map_or(args.engine.unwrap_or(Engine::Raw), |file| file.engine);
+    check_build(engine, args.planted)?;
+    let mut sweep = Sweep::new(args.seeds.clone(), engine);
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
     sweep.threads = args.threads.unwrap_or(sweep.threads);
-    let read = |file| PlanSweep::read(file, args.ignore.checks);
-    let file = args.plan.as_deref().map(read).transpose()?;
     sweep.ignored = file.as_ref().map_or(args.ignore.checks.unwrap_or_default(), |it| it.ignored);
     let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
     let start = Instant::now();
@@ -75,19 +76,13 @@ pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
     say!("{}", totals(&tally, start.elapsed()));
     say!("hash: {:016x}", tally.hash);
     show_ignored(sweep.ignored);
+    let replay = |first| file.as_ref().map_or_else(|| Replay::from(first), |it| it.replay(first));
     if args.shrink && !tally.failures.is_empty() {
         match tally.failures.iter().find(|failure| failure.violation.is_shrinkable()) {
-            Some(first) => {
-                match &file {
-                    Some(file) => file.shrink(first)?,
-                    None => shrink_failure(first)?,
-                }
-                return Ok(false);
-            }
+            Some(first) => return shrink_failure(replay(first)).map(|_| false),
             None => say!("nothing to shrink: only small worlds failed"),
         }
     }
-    let replay = |first| file.as_ref().map_or_else(|| Replay::from(first), |it| it.replay(first));
     if let Some(summary) = tally.failures.first().and_then(|first| replay(first).summary()) {
         say!("\n{summary}");
     }

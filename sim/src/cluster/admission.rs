@@ -12,6 +12,7 @@ use quorate_core::startup::{
 };
 use quorate_core::store::Store;
 use quorate_core::types::{Term, Ticks};
+use quorate_timeline::Category;
 
 use super::checker::{Check, Checker};
 use super::event::Event;
@@ -123,7 +124,7 @@ pub(crate) fn begin_admission(
         // No other machine could dial it, so the idle time is skipped.
         return step_admission(cluster, hooks, member, Input::Tick(scale.ticks(LISTEN)));
     }
-    cluster.log(format_args!("{} waits: {state:?}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("waits: {state:?}"));
     cluster.schedule_after(1, Event::JoinTick { host: member, boot });
     Ok(())
 }
@@ -214,7 +215,7 @@ fn step_admission(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input
         }
         AdmissionState::Admitted => {
             if newcomer(cluster, member).is_some() {
-                cluster.log(format_args!("{} joins", Name(member)));
+                cluster.log(member, Category::Members, format_args!("joins"));
                 cluster.out.count(Counter::Joins);
                 hooks.checker.on_join(cluster, member)?;
             }

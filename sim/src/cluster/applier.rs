@@ -15,14 +15,18 @@ use quorate_core::request::{RequestOutcome, requester_of};
 use quorate_core::store::{Effects, Revision, Row, Store};
 use quorate_core::types::{LeaseId, LogId};
 use quorate_core::watch::WatchInput;
+use quorate_timeline::Category;
 
 use super::checker::{AppliedEntry, Check};
+use super::events;
 use super::hooks::Hooks;
 use super::{
     Cluster, Name, activities, archiver, backend_reads, membership, releases, router, snapshotter,
     sweeper, values, watch_hub,
 };
 use crate::base::counters::Counter;
+use crate::base::subjects;
+use crate::base::trace::Link;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::State;
 use crate::plan::{Actor, Moment};
@@ -78,7 +82,9 @@ fn apply_all(
     member: usize,
     entries: &[Entry],
 ) -> Result<usize, Violation> {
-    let Some(last) = entries.last() else { return Ok(0) };
+    if entries.is_empty() {
+        return Ok(0);
+    }
     let resumes = cluster.hosts[member].as_running().is_some_and(|it| it.applier.is_suspended());
     let compacted = |cluster: &Cluster| cluster.hosts[member].store().map(Store::compact_revision);
     let compacted_before = compacted(cluster);
@@ -87,7 +93,7 @@ fn apply_all(
     for entry in entries {
         // A suspended entry has lines of its own.
         if applied == usize::from(resumes) {
-            trace_entries(cluster, member, entry, last);
+            events::store::applying(cluster, member, &entries[applied..]);
         }
         let Some(more) = apply_one(cluster, hooks, member, entry)? else { break };
         applied += 1;
@@ -115,20 +121,16 @@ fn apply_all(
     Ok(applied)
 }
 
-fn trace_entries(cluster: &mut Cluster, member: usize, first: &Entry, last: &Entry) {
-    let line = format_args!("{} apply {first}..{last}", Name(member));
-    let numbers = [member as u64, first.index.0, last.index.0, last.term.0];
-    cluster.out.trace.numbers(cluster.now, &numbers, line);
-}
-
 /// Traces why an entry is suspended, and what it has changed so far.
 fn trace_suspension(cluster: &mut Cluster, member: usize, entry: &Entry) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let is_waiting = running.applier.values().is_waiting();
     let reason = if is_waiting { "to load values" } else { "at its step limit" };
     let (index, changes) = (entry.index, Unfinished(&running.store));
-    let line = format_args!("{} suspends entry {index} {reason}, {changes}", Name(member));
-    cluster.out.trace.numbers(cluster.now, &[member as u64, index.0], line);
+    cluster.out.trace.add(cluster.now, &[member as u64, index.0], || {
+        let text = format!("suspends entry {index} {reason}, {changes}");
+        events::other(member, Category::Store, text).about([subjects::entry(entry.id())])
+    });
 }
 
 /// Displays the changes of a store's suspended entry.
@@ -153,6 +155,7 @@ fn apply_one(
     member: usize,
     entry: &Entry,
 ) -> Result<Option<Effects>, Violation> {
+    events::store::note_input(cluster, member, entry);
     hooks.checker.before_apply(cluster, member, entry)?;
     let is_first = cluster.ledger.applied.is_first(entry.index.0);
     let command = is_first.then(|| Command::decode(entry.command.clone()).unwrap_or_default());
@@ -164,7 +167,7 @@ fn apply_one(
     let is_awaited = |id| running.waiters.is_own(id);
     let is_watched = running.hub.backlog.is_open();
     running.applier.has_watchers = is_watched;
-    let before = Visible::of(&running.store);
+    let (before, compacted) = (Visible::of(&running.store), running.store.compact_revision());
     let (entries, resumes) = (std::slice::from_ref(entry), running.applier.is_suspended());
     let step = || running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
     let step = match backend_reads::step(step) {
@@ -183,9 +186,9 @@ fn apply_one(
         return Violation::of(Invariant::ReplicaEquality, what);
     }
     if resumes {
-        let line = format_args!("{name} finishes entry {index}");
-        cluster.out.trace.numbers(cluster.now, &[member as u64, index.0], line);
+        cluster.log(member, Category::Store, format_args!("finishes entry {index}"));
     }
+    events::store::applied(cluster, member, entry, &step.effects, compacted);
     archiver::on_applied(cluster, hooks, member, entry, &step);
     let Some(running) = cluster.hosts[member].running() else { return Ok(None) };
     if running.store.v2_next_end() != v2_expiry_before {
@@ -380,8 +383,9 @@ fn write_batch(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool 
     let Some(running) = host.running() else { return false };
     let Some(batch) = running.batches.pop_front() else { return false };
     (running.written, running.removed) = (batch.applied.index, batch.removed);
-    let line = format_args!("{} stores {}", Name(member), batch.applied);
-    cluster.out.trace.numbers(cluster.now, &[member as u64, batch.applied.index.0], line);
+    let event = || events::other(member, Category::Store, format!("stores {}", batch.applied));
+    cluster.out.trace.add(cluster.now, &[member as u64, batch.applied.index.0], event);
+    cluster.out.trace.link(cluster.now, Link::Batch(member));
     running.history.write(&batch);
     host.data.store.write(batch.rows);
     sweeper::wake_sweeper(cluster, member);

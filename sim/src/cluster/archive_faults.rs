@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_core::archive::coordinator::Disk;
 use quorate_core::archive::{Archiver, Catalog, Output, Request, Restorer, Target};
 use quorate_core::store::{Store, Values};
+use quorate_timeline::Category;
 
 use super::timeline::Phase;
-use super::{Cluster, Name, archiver, v2_expiry};
+use super::{Cluster, archiver, v2_expiry};
 use crate::base::counters::Counter;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
@@ -136,7 +137,11 @@ fn corrupt_object(cluster: &mut Cluster, member: usize, rng: KeyedRng) {
             "loses"
         }
     };
-    cluster.log(format_args!("{} archiver: the destination {verb} {name}", Name(member)));
+    cluster.log(
+        member,
+        Category::Snapshots,
+        format_args!("archiver: the destination {verb} {name}"),
+    );
 }
 
 fn corrupt_spool(cluster: &mut Cluster, member: usize) {
@@ -145,7 +150,11 @@ fn corrupt_spool(cluster: &mut Cluster, member: usize) {
     let name = name.replace('_', "/");
     content.truncate(content.len() / 2);
     cluster.destination.faults.corrupted_spools.insert(generation_of(&name).to_owned());
-    cluster.log(format_args!("{} archiver: its disk truncates the saved {name}", Name(member)));
+    cluster.log(
+        member,
+        Category::Snapshots,
+        format_args!("archiver: its disk truncates the saved {name}"),
+    );
 }
 
 /// Exchanges the volume and the directory under its mount point.
@@ -154,7 +163,11 @@ fn remount(cluster: &mut Cluster, member: usize) {
     faults.tampered.extend(bucket.0.keys().map(|name| generation_of(name).to_owned()));
     std::mem::swap(bucket, &mut faults.hidden);
     faults.remounted = cluster.now;
-    cluster.log(format_args!("{} archiver: the volume is mounted or unmounted", Name(member)));
+    cluster.log(
+        member,
+        Category::Snapshots,
+        format_args!("archiver: the volume is mounted or unmounted"),
+    );
 }
 
 /// The copy's store comes from the archive, because a member's own reads values from its backend.
@@ -170,7 +183,11 @@ fn start_copy(cluster: &mut Cluster, member: usize, rng: KeyedRng) {
     let is_rewound = original.is_some_and(|it| it.applied().index != store.applied().index);
     let copy = RunningCopy { member, store, archiver, is_rewound };
     cluster.destination.faults.copy = Some(Box::new(copy));
-    cluster.log(format_args!("{} archiver: a copy of its data directory starts", Name(member)));
+    cluster.log(
+        member,
+        Category::Snapshots,
+        format_args!("archiver: a copy of its data directory starts"),
+    );
 }
 
 impl RunningCopy {
@@ -180,7 +197,7 @@ impl RunningCopy {
             let Output::Request(lane, request) = output else { continue };
             let modified = archiver::destination_clock(cluster, cluster.now);
             let archiver::Destination { bucket, faults, .. } = &mut cluster.destination;
-            let (mut listing, member) = (Vec::new(), Name(self.member));
+            let (mut listing, member) = (Vec::new(), self.member);
             match request {
                 Request::Put(upload) => {
                     bucket.0.insert(upload.name(), (upload.encode(), modified));
@@ -189,13 +206,21 @@ impl RunningCopy {
                         faults.rewound.insert(generation_of(&upload.name()).to_owned());
                     }
                     cluster.out.count(Counter::ArchiveCopyWrites);
-                    cluster.log(format_args!("{member} archiver: its copy puts {upload:?}"));
+                    cluster.log(
+                        member,
+                        Category::Snapshots,
+                        format_args!("archiver: its copy puts {upload:?}"),
+                    );
                 }
                 Request::Delete(name) => {
                     bucket.0.remove(&name);
                     faults.tampered.insert(generation_of(&name).to_owned());
                     cluster.out.count(Counter::ArchiveCopyWrites);
-                    cluster.log(format_args!("{member} archiver: its copy deletes {name}"));
+                    cluster.log(
+                        member,
+                        Category::Snapshots,
+                        format_args!("archiver: its copy deletes {name}"),
+                    );
                 }
                 Request::List(directory) => listing = bucket.list(&format!("{directory}/")),
                 Request::SaveRecord(_) => {}

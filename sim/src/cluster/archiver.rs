@@ -13,12 +13,13 @@ use quorate_core::raft::Entry;
 use quorate_core::store::{AppliedStep, Values};
 use quorate_core::types::Index;
 use quorate_core::wal::Identity;
+use quorate_timeline::Category;
 
 use super::archive_faults::{self, ArchiveFaults};
 use super::hooks::Hooks;
 use super::symptoms::Symptom;
 use super::timeline::Phase;
-use super::{CLUSTER, Cluster, Name, applier, backend_reads};
+use super::{CLUSTER, Cluster, applier, backend_reads};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::Micros;
@@ -255,7 +256,7 @@ fn observe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: Archi
 }
 
 fn log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: Event) {
-    cluster.log(format_args!("{} archiver: {event}", Name(member)));
+    cluster.log(member, Category::Snapshots, format_args!("archiver: {event}"));
     match event {
         Event::Notice(Notice::Stalled(_) | Notice::NearQuota(_) | Notice::Replaced(_)) => {
             cluster.out.count(Counter::BasesAbandoned);
@@ -345,7 +346,7 @@ fn take_effects(cluster: &mut Cluster, hooks: &mut Hooks) {
 }
 
 fn execute(cluster: &mut Cluster, pending: &mut Pending, at: Micros) {
-    let (modified, member) = (destination_clock(cluster, at), Name(pending.member));
+    let (modified, member) = (destination_clock(cluster, at), pending.member);
     let (bucket, data) = (&mut cluster.destination.bucket, &mut cluster.hosts[pending.member].data);
     let mut response = Response::Done;
     match &pending.task {
@@ -353,11 +354,11 @@ fn execute(cluster: &mut Cluster, pending: &mut Pending, at: Micros) {
             bucket.0.insert(upload.name(), (upload.encode(), modified));
             cluster.destination.faults.on_upload(pending.member, &upload.name());
             cluster.out.add(Counter::AmbiguousUploads, u64::from(pending.result.is_err()));
-            cluster.log(format_args!("{member} archiver: puts {upload:?}"));
+            cluster.log(member, Category::Snapshots, format_args!("archiver: puts {upload:?}"));
         }
         Task::Request(Request::Delete(name), _) => {
             bucket.0.remove(name);
-            cluster.log(format_args!("{member} archiver: deletes {name}"));
+            cluster.log(member, Category::Snapshots, format_args!("archiver: deletes {name}"));
         }
         Task::Request(Request::List(directory), _) => {
             response = Response::Listing(bucket.list(&format!("{directory}/")));

@@ -12,9 +12,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::{fmt, mem};
 
 use quorate_core::store::{Revision, Values};
+use quorate_timeline::{Category, Lane};
 
 use super::cache::Records;
 use super::event::Event;
+use super::events;
 use super::hooks::Hooks;
 use super::host::Running;
 use super::symptoms::Symptom;
@@ -47,8 +49,8 @@ pub(crate) fn load(
     let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
     if let Some((at, _)) = corruption {
         let record = Records(&running.store, &[at]);
-        let line = format_args!("{} reads a corrupted copy of {record}", Name(member));
-        cluster.out.trace.event(cluster.now, line);
+        let text = format_args!("reads a corrupted copy of {record}");
+        cluster.out.trace.log(cluster.now, Lane::Member(member), Category::Faults, text);
         cluster.out.count(Counter::CorruptedReads);
     }
     running.history.load(values, corruption);
@@ -63,8 +65,10 @@ pub(crate) fn trace(
     all: &[Revision],
 ) {
     let (Some(store), Some(first)) = (cluster.hosts[member].store(), all.first()) else { return };
-    let line = format_args!("{} loads {} for {purpose}", Name(member), Records(store, all));
-    cluster.out.trace.numbers(cluster.now, &[member as u64, first.main.cast_unsigned()], line);
+    cluster.out.trace.add(cluster.now, &[member as u64, first.main.cast_unsigned()], || {
+        let text = format!("loads {} for {purpose}", Records(store, all));
+        events::other(member, Category::Store, text)
+    });
     cluster.out.count(Counter::Loads);
 }
 
@@ -133,7 +137,7 @@ pub(crate) fn step<T>(step: impl FnOnce() -> T) -> Result<T, ReadError> {
 
 /// Stops the process, and schedules its restart.
 pub(crate) fn exit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, error: ReadError) {
-    cluster.log(format_args!("{} exits: {error}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("exits: {error}"));
     cluster.out.count(Counter::ReadErrorExits);
     process::crash(cluster, hooks, member, false);
     cluster.schedule_after(RESTART_DELAY, Event::Start { host: member });
@@ -144,7 +148,7 @@ pub(crate) fn exit_if_disk_fails(cluster: &mut Cluster, hooks: &mut Hooks, membe
     let fails = !cluster.hosts[member].failing.is_empty();
     if fails {
         cluster.out.symptoms.note(member, Symptom::IoError);
-        cluster.log(format_args!("{} exits: {}", Name(member), ReadError::Io));
+        cluster.log(member, Category::Members, format_args!("exits: {}", ReadError::Io));
         process::crash(cluster, hooks, member, false);
     }
     fails

@@ -4,10 +4,11 @@ use std::task::Poll;
 
 use quorate_core::store::{Backup, BackupStep, HashStep, KvHash, Store, Values};
 use quorate_core::types::{LeaseId, Seconds};
+use quorate_timeline::{Category, Lane};
 
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, backend_reads};
+use super::{Cluster, backend_reads};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 
@@ -57,9 +58,9 @@ pub(crate) fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
             return;
         }
         if running.applier.is_suspended() {
-            let (name, index) = (Name(member), running.store.applied().index.next());
-            let line = format_args!("{name} begins a backup while entry {index} is suspended");
-            cluster.out.trace.event(cluster.now, line);
+            let index = running.store.applied().index.next();
+            let text = format_args!("begins a backup while entry {index} is suspended");
+            cluster.out.trace.log(cluster.now, Lane::Member(member), Category::Snapshots, text);
             cluster.out.count(Counter::BackupsMidEntry);
         }
         let content = Content::of(&running.store);

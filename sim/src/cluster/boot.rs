@@ -16,11 +16,13 @@ use quorate_core::store::{FULL_BATCH_BYTES, Held, Image, Store};
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{Index, LogId, NodeId, Ticks};
 use quorate_core::wal::Recovered;
+use quorate_timeline::{Kind, STARTING};
 
 use super::checker::Check;
 use super::compactor;
 use super::corruption_check::comparison;
 use super::event::ProcessChange;
+use super::events;
 use super::hooks::Hooks;
 use super::host::{KeepAliveStreams, Process, Running, Stage};
 use super::inbox::Inputs;
@@ -77,7 +79,10 @@ pub(crate) fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> 
         peer_boots: vec![0; members],
     });
     cluster.out.changes.push(ProcessChange::Started(member));
-    cluster.log(format_args!("{} start {boot}", Name(member)));
+    let kind = Kind::Role { role: STARTING, term: None };
+    let event = || events::of(member, kind, format!("start {boot}"));
+    cluster.out.trace.add(cluster.now, &[member as u64, boot], event);
+    cluster.out.trace.note_input(format_args!("the startup of {}", Name(member)));
     if boot > 1 {
         cluster.out.count(Counter::Restarts);
     }
@@ -104,15 +109,12 @@ pub(crate) fn open_store(
     let history = values::attach(cluster, member, &mut store);
     history.fill(&cluster.hosts[member].data.store, store.revision());
     let applied = store.applied();
-    let line = format_args!(
-        "{} opens {} log {}..{} torn={} applied={applied}",
-        Name(member),
-        log_model.hard,
-        log_model.base,
-        log_model.last(),
-        recovered.torn
-    );
-    cluster.log(line);
+    let LogModel { hard, base, .. } = log_model;
+    let (last, torn) = (log_model.last(), recovered.torn);
+    cluster.out.trace.add(cluster.now, &[member as u64, last.0, applied.index.0], || {
+        let text = format!("opens {hard} log {base}..{last} torn={torn} applied={applied}");
+        events::of(member, Kind::Role { role: "follower", term: Some(hard.term.0) }, text)
+    });
     check_log(cluster, member, log_model, promised)?;
     cluster.raft_model.on_load(member, applied.index, State::from(&store))?;
     let running =
@@ -186,6 +188,7 @@ fn assemble(
     let consensus = Consensus::new(consensus);
     Ok(Running {
         view: consensus.view(),
+        shown: events::Shown::default(),
         consensus,
         inbox,
         received: Inbox::new(cluster.plan.settings.peer_inbox_bytes as usize),

@@ -3,9 +3,10 @@
 use std::fmt;
 
 use quorate_core::store::{Revision, Store, Values};
+use quorate_timeline::{Category, Lane};
 
+use super::Cluster;
 use super::hooks::Hooks;
-use super::{Cluster, Name};
 use crate::base::counters::Counter;
 
 /// The maximum number of records that a trace line lists.
@@ -79,8 +80,8 @@ fn change(
     let (evicted, admitted) = (difference(&before, &after), difference(&after, &before));
     for (verb, records) in [("caches", &admitted), ("evicts", &evicted)] {
         if !records.is_empty() {
-            let line = format_args!("{} {verb} {}", Name(member), Records(store, records));
-            cluster.out.trace.numbers(cluster.now, &[member as u64, records.len() as u64], line);
+            let text = format_args!("{verb} {}", Records(store, records));
+            cluster.out.trace.log(cluster.now, Lane::Member(member), Category::Store, text);
         }
     }
     cluster.out.add(Counter::ValuesEvicted, evicted.len() as u64);

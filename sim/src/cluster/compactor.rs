@@ -20,7 +20,7 @@ use crate::cluster::record;
 /// The operation number of the first automatic compaction. It exceeds those of all client calls.
 const FIRST_OP_NUMBER: u32 = 4_000_000_000;
 /// The client ID of the first member's compactor. It exceeds those of all clients.
-const FIRST_CLIENT_ID: u64 = 1000;
+pub(crate) const FIRST_CLIENT_ID: u64 = 2_000_000_000;
 /// The number of revisions to retain in revision mode.
 pub(crate) const RETAINED_REVISIONS: i64 = 20;
 

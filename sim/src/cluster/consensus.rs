@@ -5,15 +5,15 @@
 //! does.
 
 use quorate_core::limits::Load;
-use quorate_core::member::{Input, Round, View};
+use quorate_core::member::{Input, Round};
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{AppendEntries, Custom, Entry, Envelope, Message};
-use quorate_core::request::Request;
+use quorate_core::raft::{AppendEntries, Custom, Envelope, Message};
 use quorate_core::types::{NodeId, Term, Ticks};
-use quorate_core::wal::Write;
+use quorate_timeline::Category;
 
 use super::checker::Check;
-use super::event::Event;
+use super::event::{Event, Step};
+use super::events;
 use super::hooks::Hooks;
 use super::links::{self, Route};
 use super::symptoms::Symptom;
@@ -53,6 +53,7 @@ pub(crate) fn receive(cluster: &mut Cluster, hooks: &mut Hooks, envelope: Envelo
         return cluster.out.count(Counter::InboxOverflows);
     }
     cluster.report(hooks.checker.before_enqueue(cluster, member));
+    events::raft::arrival(cluster, member, &envelope, sent);
     let Some(running) = cluster.hosts[member].running() else { return };
     running.arrivals.extend(arrival(&envelope, sent));
     running.inbox.push(Input::Receive(envelope));
@@ -113,16 +114,10 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
         inputs.push(Input::Tick(Ticks(ticks)));
     }
     let before = running.view;
-    for input in inputs.iter().filter(|input| is_traced(input)) {
-        let line = format_args!("{} {input}", Name(member));
-        match trace_numbers(input) {
-            Some([kind, first, second]) => {
-                cluster.out.trace.numbers(cluster.now, &[member as u64, kind, first, second], line);
-            }
-            None => cluster.out.trace.event(cluster.now, line),
-        }
-    }
     running.received.taken(Load::received(&inputs));
+    for input in &inputs {
+        events::raft::input(cluster, member, input);
+    }
     cluster.raft_model.on_heard(member, &mut inputs.iter().filter_map(sender));
     hooks.checker.on_inputs(cluster, member, &inputs)?;
     cluster.member_times[member].advance(Ticks(ticks));
@@ -131,7 +126,9 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
         streams::tick(cluster, member);
     }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
-    let round = running.consensus.drain(inputs.drain(..));
+    let trace = &mut cluster.out.trace;
+    let note = |input: &Input| trace.note_input(format_args!("{} {input}", Name(member)));
+    let round = running.consensus.drain(inputs.drain(..).inspect(note));
     // These plans restore only copies that the handshake rejects.
     if let Some(found) = running.consensus.divergence().or(running.consensus.take_contradiction()) {
         return Violation::of(Invariant::Assertion, format!("at {}: {found}", Name(member)));
@@ -143,6 +140,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     if running.inbox.finish_turn(&round.writes, requests, local) {
         cluster.wake(member, Actor::Consensus);
     }
+    events::raft::decisions(cluster, member, &turn, &round);
     hooks.checker.on_round(cluster, member, &turn, &round, ticks > 0)?;
     if let Some(running) = cluster.hosts[member].running() {
         running.arrivals.clear();
@@ -184,12 +182,7 @@ fn dispatch_outputs(
     }
     if turn.was_elected() {
         cluster.out.count(Counter::Elections);
-        cluster.log(format_args!("{} leads term {}", Name(member), turn.after.term));
         hooks.moment(cluster, member, Moment::Leads);
-    }
-    if turn.changed_role() {
-        let View { role, term, .. } = turn.after;
-        cluster.log(format_args!("{} turns {role} in term {term}", Name(member)));
     }
     if turn.committed() {
         hooks.moment(cluster, member, Moment::Commits);
@@ -200,11 +193,7 @@ fn dispatch_outputs(
     }
     let applies = !round.apply.is_empty() || round.install.is_some();
     for order in &round.orders {
-        cluster.out.trace.numbers(
-            cluster.now,
-            &[member as u64],
-            format_args!("{} {order}", Name(member)),
-        );
+        cluster.log(member, Category::Snapshots, format_args!("{order}"));
     }
     if !round.orders.is_empty() {
         hooks.checker.on_snapshot_orders(cluster, member, turn, &round.orders)?;
@@ -239,8 +228,6 @@ fn record_writes(
     for write in &round.writes {
         hooks.checker.before_write(cluster, member, write)?;
         cluster.out.label_entries(&write.entries);
-        let line = format_args!("{} persist {write}", Name(member));
-        cluster.out.trace.numbers(cluster.now, &write_trace_numbers(member, write), line);
         let replaced = cluster.raft_model.on_write(member, write, turn)?;
         hooks.checker.on_write(cluster, member, turn, write)?;
         cluster.out.add(Counter::Truncations, u64::from(replaced > 0));
@@ -262,7 +249,9 @@ pub(crate) fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, siz
         Route::None => return,
     };
     let scheduled = &mut cluster.out.scheduled;
-    let mut schedule = |time, message| scheduled.push((time, Event::Deliver(message)));
+    let cause = cluster.out.trace.current_cause();
+    let mut schedule =
+        |time, message| scheduled.push((time, Step { event: Event::Deliver(message), cause }));
     let message = Outgoing { envelope, size, over };
     cluster.network.transmit(cluster.now, message, &mut cluster.out.counters, &mut schedule);
 }
@@ -280,9 +269,8 @@ fn send_all(
             break;
         }
         let bytes = encoded(&envelope);
-        let (line, to) = (format_args!("{} send {envelope}", Name(member)), envelope.to.0);
         let digest = fold(&bytes);
-        cluster.out.trace.numbers(cluster.now, &[member as u64, to, digest], line);
+        events::raft::send(cluster, member, &envelope, digest);
         cluster.raft_model.on_send(member, &envelope)?;
         hooks.checker.on_send(cluster, member, &envelope, digest)?;
         late_responses::on_send(cluster, member, &envelope, bytes.len());
@@ -312,52 +300,6 @@ fn sender(input: &Input) -> Option<NodeId> {
         | Input::Installed(_)
         | Input::PeerRelease(..)
         | Input::Unreachable(_) => None,
-    }
-}
-
-/// Returns the numbers to hash instead of the trace line, for frequent kinds of input.
-fn trace_numbers(input: &Input) -> Option<[u64; 3]> {
-    match input {
-        // The content was hashed when the message was sent.
-        Input::Receive(envelope) => Some([0, envelope.from.0, 0]),
-        Input::Persisted(receipt) => Some([1, receipt.number(), 0]),
-        Input::Applied { id, .. } => Some([2, id.index.0, id.term.0]),
-        Input::Stored(index) => Some([3, index.0, 0]),
-        Input::Request(id, Request::Propose(_)) => Some([4, id.boot, id.n]),
-        Input::Request(id, Request::Read) => Some([5, id.boot, id.n]),
-        Input::Tick(_)
-        | Input::Request(..)
-        | Input::ChunkRead { .. }
-        | Input::ChunkWritten { .. }
-        | Input::Installed(_)
-        | Input::PeerRelease(..)
-        | Input::Unreachable(_) => None,
-    }
-}
-
-/// Returns the numbers to hash instead of a write's trace line.
-fn write_trace_numbers(member: usize, write: &Write) -> [u64; 8] {
-    let Write { number, hard_state: hard, entries, compact_through: discard } = write;
-    let (vote, last) =
-        (hard.vote.map_or(0, |vote| vote.0), entries.last().map(Entry::id).unwrap_or_default());
-    let (count, discard) = (entries.len() as u64, discard.unwrap_or_default().index.0);
-    [member as u64, *number, hard.term.0, vote, count, last.index.0, last.term.0, discard]
-}
-
-/// Whether an input is worth a line of the trace. Single ticks are not: there are too many.
-fn is_traced(input: &Input) -> bool {
-    match input {
-        Input::Tick(ticks) => ticks.0 > 1,
-        Input::Receive(_)
-        | Input::Request(..)
-        | Input::Persisted(_)
-        | Input::Applied { .. }
-        | Input::Stored(_)
-        | Input::ChunkRead { .. }
-        | Input::ChunkWritten { .. }
-        | Input::Installed(_)
-        | Input::PeerRelease(..)
-        | Input::Unreachable(_) => true,
     }
 }
 

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 
 use quorate_core::member::{DiskReport, SpaceState};
 use quorate_core::types::{Index, NodeId, Ticks};
+use quorate_timeline::Category;
 
 use super::hooks::Hooks;
 use super::member_time::MemberTime;
-use super::{Cluster, Name, disk_space, links, router, streams};
+use super::{Cluster, disk_space, links, router, streams};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::spec;
@@ -92,18 +93,21 @@ pub(crate) fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, tick
         let is_paused = running.disks.is_paused();
         let change = if is_paused { "pauses appends for lack of space" } else { "is not paused" };
         cluster.out.add(Counter::AppendsPaused, is_paused.into());
-        cluster.log(format_args!("{} {change}", Name(member)));
+        cluster.log(member, Category::Raft, format_args!("{change}"));
     }
     if was_hung != output.hang.is_some() {
         let change = if was_hung { "has a working disk again" } else { "has a hung disk" };
         cluster.out.add(Counter::HungDisks, (!was_hung).into());
-        cluster.log(format_args!("{} {change}", Name(member)));
+        cluster.log(member, Category::Raft, format_args!("{change}"));
     }
     if let Some((target, latency)) = output.slow_transfer {
-        let (name, latency) = (Name(member), Span(latency.0 * TICK));
+        let latency = Span(latency.0 * TICK);
         cluster.out.count(Counter::SlowDiskTransfers);
-        cluster
-            .log(format_args!("{name} transfers leadership to {target}: an fsync takes {latency}"));
+        cluster.log(
+            member,
+            Category::Raft,
+            format_args!("transfers leadership to {target}: an fsync takes {latency}"),
+        );
     }
     if output.is_report_due {
         broadcast(cluster, member);

@@ -10,6 +10,15 @@ use crate::env::network::MessageId;
 use crate::env::network::connections::End;
 use crate::plan::{Actor, Stream};
 
+/// A step of the simulation that is scheduled.
+#[derive(Debug)]
+pub struct Step {
+    /// What happens.
+    pub event: Event,
+    /// The number of the trace's event that scheduled it, if the trace has a reader.
+    pub(crate) cause: Option<u64>,
+}
+
 /// A scheduled simulation event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -220,6 +229,18 @@ pub enum ProcessChange {
 }
 
 impl Event {
+    /// Whether only the passing of time causes it, whichever step has scheduled it.
+    pub(crate) fn is_timer(&self) -> bool {
+        matches!(
+            self,
+            Self::Tick { .. }
+                | Self::JoinTick { .. }
+                | Self::Inspect
+                | Self::SendRequest { .. }
+                | Self::FaultBegins { .. }
+        )
+    }
+
     /// Returns where the event happens.
     #[must_use]
     pub fn location(&self) -> Location {

@@ -10,11 +10,12 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::feature::{FeatureLevel, ReportedLevels};
 use quorate_core::raft::Entry;
 use quorate_core::request::check_txn;
+use quorate_timeline::Category;
 
 use super::event::Event;
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, process};
+use super::{Cluster, process};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::{MILLI, Micros};
@@ -53,7 +54,7 @@ pub(crate) fn start(cluster: &mut Cluster, member: usize) {
     let own = supported(cluster, member);
     cluster.levels[member].reported.note(id(member), own);
     if is_base_level {
-        cluster.log(format_args!("{} supports only feature level {own}", Name(member)));
+        cluster.log(member, Category::Members, format_args!("supports only feature level {own}"));
     }
 }
 
@@ -108,11 +109,11 @@ pub(crate) fn after_turn(cluster: &mut Cluster, hooks: &mut Hooks, member: usize
 /// Restarts a member with the latest release, if it runs at the base level.
 pub(crate) fn upgrade(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if cluster.levels[member].is_base_level && cluster.hosts[member].process.is_some() {
-        cluster.log(format_args!(
-            "{} is upgraded to feature level {}",
-            Name(member),
-            FeatureLevel::LATEST
-        ));
+        cluster.log(
+            member,
+            Category::Members,
+            format_args!("is upgraded to feature level {}", FeatureLevel::LATEST),
+        );
         cluster.levels[member].needs_upgrade = true;
         process::crash(cluster, hooks, member, false);
         cluster.schedule_after(UPGRADE_DOWNTIME, Event::Start { host: member });

@@ -18,6 +18,7 @@ use super::archiver::Archiving;
 use super::backups::ActiveBackup;
 use super::consensus::Arrival;
 use super::disk_reports::Disks;
+use super::events::Shown;
 use super::inbox::Inputs;
 use super::lazy_responses::LazyResponses;
 use super::lifecycle::Lifecycle;
@@ -142,6 +143,7 @@ pub(crate) struct Running {
     pub consensus: Consensus,
     /// The Raft state after the last turn of consensus.
     pub view: View,
+    pub shown: Shown,
     pub inbox: Inputs,
     /// Accounts for the peer messages in `inbox`.
     pub received: Inbox,

@@ -12,6 +12,7 @@ use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;
 use quorate_core::watch::WatchInput;
+use quorate_timeline::Category;
 
 use super::checker::Check;
 use super::event::Event;
@@ -152,7 +153,7 @@ fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool
         ResignStep::Stop(resigned) => {
             running.lifecycle.resign = None;
             cluster.out.add(Counter::Resigned, u64::from(resigned == Resigned::HandedOver));
-            cluster.log(format_args!("{} stops: {resigned:?}", Name(member)));
+            cluster.log(member, Category::Members, format_args!("stops: {resigned:?}"));
             // Watchers are notified if the hub runs before the process exits.
             watch_hub::send(cluster, member, WatchInput::Stop);
             let exit_delay =

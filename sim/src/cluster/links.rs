@@ -9,6 +9,7 @@ use quorate_core::link::bulk::Channel;
 use quorate_core::link::{ConnectionId, Input, Link, LinkNotice, Output};
 use quorate_core::member;
 use quorate_core::types::Ticks;
+use quorate_timeline::Category;
 
 use super::checker::LinkEvent;
 use super::event::Event;
@@ -241,7 +242,11 @@ fn on_refused(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usi
     outputs.into_iter().for_each(|output| handle_output(cluster, hooks, member, peer, output));
     if is_down && let Some(running) = cluster.hosts[member].running() {
         running.consensus.report_down(crate::base::ids::id(peer));
-        cluster.log(format_args!("{} suspects that {} is down", Name(member), Name(peer)));
+        cluster.log(
+            member,
+            Category::Connections,
+            format_args!("suspects that {} is down", Name(peer)),
+        );
     }
 }
 
@@ -343,16 +348,20 @@ fn handle_output(
         Output::Route(id) => {
             peer_link.route = id.and_then(|id| peer_link.open.get(&id).copied());
             streams::on_route(cluster, member, peer);
-            let (from, to) = (Name(member), Name(peer));
+            let to = Name(peer);
             match id {
                 None => {
-                    cluster.log(format_args!("{from} has no way to {to}"));
+                    cluster.log(member, Category::Connections, format_args!("has no way to {to}"));
                     if let Some(running) = cluster.hosts[member].running() {
                         running.inbox.push(member::Input::Unreachable(crate::base::ids::id(peer)));
                     }
                 }
                 Some(id) => {
-                    cluster.log(format_args!("{from} speaks to {to} on {id}"));
+                    cluster.log(
+                        member,
+                        Category::Connections,
+                        format_args!("speaks to {to} on {id}"),
+                    );
                 }
             }
         }
@@ -376,7 +385,7 @@ fn handle_output(
 
 fn log_notice(cluster: &mut Cluster, member: usize, peer: usize, news: &LinkNotice) {
     cluster.out.add(Counter::OneWayWarnings, u64::from(*news == LinkNotice::OneWay));
-    cluster.log(format_args!("{} tells of {}: {news:?}", Name(member), Name(peer)));
+    cluster.log(member, Category::Connections, format_args!("tells of {}: {news:?}", Name(peer)));
 }
 
 fn dial(

@@ -30,6 +30,7 @@ pub(crate) mod corruption_check;
 pub(crate) mod disk_reports;
 pub(crate) mod disk_space;
 pub(crate) mod event;
+pub(crate) mod events;
 pub(crate) mod feature_levels;
 pub(crate) mod fields;
 pub(crate) mod hooks;
@@ -78,10 +79,11 @@ use quorate_core::raft::Entry;
 use quorate_core::request::bootstrap_command;
 use quorate_core::router::Call;
 use quorate_core::types::{ClusterId, HardState, Index, Term};
+use quorate_timeline::{Category, Lane};
 
 use self::admission::AcceptedStarts;
 use self::checker::Check;
-use self::event::Event;
+use self::event::{Event, Step};
 use self::feature_levels::ProcessLevels;
 use self::hooks::Hooks;
 use self::host::Host;
@@ -132,7 +134,7 @@ impl Cluster {
     pub(crate) fn new<M: RaftModel + 'static>(
         plan: Plan,
         new_model: fn((usize, usize), HardState, &Entry) -> M,
-        reader: Option<Reader>,
+        reader: Option<Box<dyn Reader>>,
     ) -> Self {
         let (members, machines) = (plan.settings.members as usize, plan.settings.machines());
         let hard = HardState { term: Term(1), vote: None };
@@ -166,9 +168,14 @@ impl Cluster {
         self.member_times[member].at(self.now)
     }
 
-    /// Adds a line to the trace. Its text is part of the run hash.
-    pub(crate) fn log(&mut self, line: std::fmt::Arguments<'_>) {
-        self.out.trace.event(self.now, line);
+    /// Adds an event of a member to the trace. Those that a report follows are in [`events`].
+    pub(crate) fn log(&mut self, member: usize, category: Category, text: std::fmt::Arguments<'_>) {
+        self.out.trace.log(self.now, Lane::Member(member), category, text);
+    }
+
+    /// Adds an event of no member or client.
+    pub(crate) fn log_outside(&mut self, category: Category, text: std::fmt::Arguments<'_>) {
+        self.out.trace.log(self.now, Lane::Outside, category, text);
     }
 
     /// Fails the run if a check failed. The current turn continues.
@@ -203,6 +210,7 @@ impl Cluster {
         if !self.hosts[member].begin_turn(boot, actor, self.now) {
             return Ok(());
         }
+        self.out.trace.note_input(format_args!("a step of {} at {}", actor.word(), Name(member)));
         match actor {
             Actor::Consensus => consensus::run(self, hooks, member)?,
             Actor::Wal => wal_writer::run(self, hooks, member)?,
@@ -224,11 +232,15 @@ impl Cluster {
     }
 
     pub(crate) fn fail(&mut self, violation: Violation) {
-        self.out.verdict.get_or_insert(Err(violation));
+        if self.out.verdict.is_none() {
+            self.out.context = self.out.trace.context_of(&violation);
+            self.out.last_event = Some(self.out.trace.last_number());
+            self.out.verdict = Some(Err(violation));
+        }
     }
 
     pub(crate) fn schedule_at(&mut self, time: Micros, event: Event) {
-        self.out.scheduled.push((time, event));
+        self.out.scheduled.push((time, Step { event, cause: self.out.trace.current_cause() }));
     }
 
     pub(crate) fn schedule_after(&mut self, span: Micros, event: Event) {

@@ -3,9 +3,10 @@
 use std::cell::RefCell;
 
 use quorate_core::raft::Entry;
+use quorate_timeline::Subject;
 
 use super::checker::Check;
-use super::event::{Event, ProcessChange};
+use super::event::{ProcessChange, Step};
 use super::fields::Fields;
 use super::labels::Labels;
 use super::symptoms::Symptoms;
@@ -15,7 +16,7 @@ use crate::base::trace::Trace;
 
 /// The output so far.
 pub(crate) struct Output {
-    pub scheduled: Vec<(Micros, Event)>,
+    pub scheduled: Vec<(Micros, Step)>,
     pub changes: Vec<ProcessChange>,
     pub trace: Trace,
     pub counters: Counters,
@@ -24,6 +25,10 @@ pub(crate) struct Output {
     pub fields: Fields,
     pub symptoms: Symptoms,
     pub verdict: Option<Check>,
+    /// What the step concerned in which a check failed. Empty unless the trace has a reader.
+    pub context: Vec<Subject>,
+    /// The number of the last event before that.
+    pub last_event: Option<u64>,
     /// Empty unless the trace has a reader.
     pub labels: Labels,
 }
@@ -39,6 +44,8 @@ impl Output {
             fields: Fields::default(),
             symptoms: Symptoms::default(),
             verdict: None,
+            context: Vec::new(),
+            last_event: None,
             labels: Labels::default(),
         }
     }

@@ -12,14 +12,14 @@ use quorate_core::startup::{
 };
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
+use quorate_timeline::Category;
 
 use super::boot::startup_violation;
 use super::checker::Check;
 use super::hooks::Hooks;
 use super::host::Stage;
 use super::{
-    CLUSTER, Cluster, Name, admission, initial_members, membership, process, releases, values,
-    wal_writer,
+    CLUSTER, Cluster, admission, initial_members, membership, process, releases, values, wal_writer,
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
@@ -115,7 +115,7 @@ pub(crate) fn cluster_as_reported(cluster: &Cluster, member: usize) -> Option<Ru
 
 /// A repair would hide a bug, so each one needs a fault that explains it.
 fn check_notice(cluster: &mut Cluster, member: usize, notice: &Notice) -> Check {
-    cluster.log(format_args!("{} reports: {notice}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("reports: {notice}"));
     let host = &mut cluster.hosts[member];
     match notice {
         Notice::Bootstrapping | Notice::Joining(_) if host.wal_initialized => {

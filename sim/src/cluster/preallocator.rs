@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 
 use quorate_core::wal::{FileOp, Preallocated, Preallocation};
+use quorate_timeline::Category;
 
 use super::hooks::Hooks;
 use super::host::Host;
 use super::symptoms::Symptom;
-use super::{Cluster, Name, process, timeline, wal_writer};
+use super::{Cluster, process, timeline, wal_writer};
 use crate::base::counters::Counter;
 use crate::base::time::Micros;
 use crate::env::disk::{Disk, OpenFile};
@@ -124,7 +125,7 @@ fn complete_op(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool 
         let Some((disk, preallocator)) = cluster.hosts[member].preallocator() else { return false };
         preallocator.end(&op, disk)
     };
-    cluster.log(format_args!("{} preallocates: {op}", Name(member)));
+    cluster.log(member, Category::Disk, format_args!("preallocates: {op}"));
     if let Some(result) = result {
         notify_wal(cluster, member, &result);
     }

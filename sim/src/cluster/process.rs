@@ -2,12 +2,14 @@
 
 use quorate_core::startup::RejectReason;
 use quorate_core::wal::FileOp;
+use quorate_timeline::{Category, DOWN, Kind};
 
 use super::event::ProcessChange;
+use super::events;
 use super::hooks::Hooks;
 use super::host::Stage;
 use super::symptoms::Symptom;
-use super::{Cluster, Name, consensus, links};
+use super::{Cluster, consensus, links};
 use crate::base::counters::Counter;
 use crate::plan::Actor;
 
@@ -39,7 +41,7 @@ pub(crate) fn fail_on_disk_error(
     cluster.out.count(counter);
     let symptom = if counter == Counter::FullDisks { Symptom::NoSpace } else { Symptom::IoError };
     cluster.out.symptoms.note(member, symptom);
-    cluster.log(format_args!("{} ends: {reason}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("ends: {reason}"));
     if let Some(process) = &mut cluster.hosts[member].process {
         process.ops.clear(); // The operations after it are never begun.
     }
@@ -54,7 +56,7 @@ pub(crate) fn reject_startup(
     member: usize,
     error: &dyn std::fmt::Display,
 ) {
-    cluster.log(format_args!("{} refuses to start: {error}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("refuses to start: {error}"));
     cluster.out.count(Counter::WalsUnrepairable);
     crash(cluster, hooks, member, false);
     cluster.hosts[member].retired = true;
@@ -68,7 +70,8 @@ pub(crate) fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, pow
     cluster.out.changes.push(ProcessChange::Killed(member));
     links::close_connections(cluster, member, process.boot, power_loss);
     let what = if power_loss { "loses power" } else { "is killed" };
-    cluster.log(format_args!("{} {what}", Name(member)));
+    let event = || events::of(member, Kind::Role { role: DOWN, term: None }, what.to_owned());
+    cluster.out.trace.add(cluster.now, &[member as u64, power_loss.into()], event);
     cluster.out.count(if power_loss { Counter::PowerLosses } else { Counter::Crashes });
     let host = &mut cluster.hosts[member];
     if let Some(op) = process.ops.front() {
@@ -124,7 +127,7 @@ pub(crate) fn retire(
     member: usize,
     reason: RejectReason,
 ) {
-    cluster.log(format_args!("{} is refused: {reason:?}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("is refused: {reason:?}"));
     cluster.out.count(Counter::DirectoriesRejected);
     crash(cluster, hooks, member, false);
     cluster.hosts[member].retired = true;

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use quorate_core::member::Input;
 use quorate_core::types::NodeId;
 use quorate_core::version::{ClusterVersion, Release, ReleaseTooOld};
+use quorate_timeline::Category;
 
 use super::event::Event;
 use super::hooks::Hooks;
 use super::member_time::MemberTime;
-use super::{Cluster, Name, feature_levels, process};
+use super::{Cluster, feature_levels, process};
 use crate::base::counters::Counter;
 use crate::base::ids::{id, index_of};
 use crate::base::time::{MILLI, Micros};
@@ -42,7 +43,7 @@ pub(crate) fn choose_release(cluster: &mut Cluster, member: usize) {
     let release = wanted.unwrap_or(Release { major: 3, minor });
     let times = (0..cluster.hosts.len()).map(|it| cluster.time_of(it)).collect();
     cluster.releases.runs.insert(member, (release, times));
-    cluster.log(format_args!("{} runs {release}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("runs {release}"));
 }
 
 /// Restarts a member with a newer release if its own is too old for the cluster version.
@@ -64,7 +65,7 @@ pub(crate) fn replace_release(
     member: usize,
     error: ReleaseTooOld,
 ) {
-    cluster.log(format_args!("{} ends: {error}", Name(member)));
+    cluster.log(member, Category::Members, format_args!("ends: {error}"));
     cluster.out.count(Counter::ReleasesRejected);
     cluster.releases.wanted.insert(member, error.cluster);
     process::crash(cluster, hooks, member, false);

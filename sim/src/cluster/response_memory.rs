@@ -11,10 +11,11 @@ use quorate_core::limits::LoadKind;
 use quorate_core::router::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 use quorate_core::types::Ticks;
 use quorate_core::watch::StreamId;
+use quorate_timeline::Category;
 
 use super::event::ReadEvent;
 use super::hooks::Hooks;
-use super::{Cluster, Name, router, slow_readers, stream_queues};
+use super::{Cluster, router, slow_readers, stream_queues};
 use crate::base::counters::Counter;
 use crate::base::time::{Micros, TICK};
 use crate::plan::Settings;
@@ -255,7 +256,7 @@ pub(crate) fn close(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, own
 
 /// Traces and checks a reservation that was just denied.
 pub(crate) fn report_wait(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, owner: Owner) {
-    cluster.log(format_args!("{} delays {owner} for memory", Name(member)));
+    cluster.log(member, Category::Clients, format_args!("delays {owner} for memory"));
     cluster.out.count(Counter::ResponsesDelayed);
     cluster.report(hooks.checker.on_response_wait(cluster, member, owner));
 }
@@ -345,7 +346,7 @@ pub(crate) fn perform_actions(cluster: &mut Cluster, hooks: &mut Hooks, member: 
 
 fn record(cluster: &mut Cluster, member: usize, owner: Owner, action: ResponseAction) {
     let budget = budget(cluster, member).expect("it has an action");
-    let (ticket, name) = (budget.tickets.get_mut(&owner).expect("it has an action"), Name(member));
+    let ticket = budget.tickets.get_mut(&owner).expect("it has an action");
     if action == ResponseAction::Resume {
         ticket.waiting = None;
         ticket.value.borrowed = ticket.value.wanted.take().unwrap_or(0);
@@ -360,13 +361,17 @@ fn record(cluster: &mut Cluster, member: usize, owner: Owner, action: ResponseAc
             (ticket.bytes.min(buffered), ticket.max_bytes.min(buffered));
         (ticket.is_large, ticket.value) = (false, ValueState::default());
         cluster.out.count(Counter::ResponsesCanceled);
-        cluster.log(format_args!("{name} cancels {owner}, which has stalled"));
+        cluster.log(member, Category::Clients, format_args!("cancels {owner}, which has stalled"));
     } else if action == ResponseAction::ReleaseValue {
         ticket.value = ValueState { is_lost: true, ..ValueState::default() };
-        cluster.log(format_args!("{name} takes a partly sent value from {owner}"));
+        cluster.log(
+            member,
+            Category::Clients,
+            format_args!("takes a partly sent value from {owner}"),
+        );
     } else {
         cluster.out.count(Counter::ResponsesUnpinned);
-        cluster.log(format_args!("{name} unpins the history of {owner}"));
+        cluster.log(member, Category::Clients, format_args!("unpins the history of {owner}"));
     }
 }
 

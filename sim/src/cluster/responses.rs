@@ -4,6 +4,7 @@ use quorate_core::api::{Failure, Header, Unavailable};
 use quorate_core::router::Response;
 use quorate_core::types::Term;
 
+use super::events;
 use super::hooks::{CallResult, Hooks};
 use super::router::CallOrigin;
 use super::{CLUSTER, Cluster, compactor, lifecycle, slow_readers, v2_expiry};
@@ -28,6 +29,7 @@ pub(crate) fn respond(
         count_failure(cluster, reason);
     }
     let result = result.map(|response| with_header(cluster, member, response));
+    events::calls::responds(cluster, member, origin, &result);
     cluster.report(hooks.checker.on_response(cluster, member, origin, &result));
     match origin {
         CallOrigin::Publish | CallOrigin::Resign => {

@@ -3,6 +3,8 @@
 //! A call is admitted, and then waits for consensus or reads the store until it is done. A read may
 //! take several steps, and the applier can run between them.
 
+use std::fmt;
+
 use quorate_core::api::{Failure, TokenId};
 use quorate_core::member::Input;
 use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
@@ -13,6 +15,7 @@ use quorate_core::store::Values;
 use quorate_core::types::RequestId;
 
 use super::event::{Event, ReadEvent};
+use super::events;
 use super::hooks::Hooks;
 use super::loader::{self, Waiter};
 use super::response_memory::{self, Owner};
@@ -75,6 +78,19 @@ pub(crate) enum CallOrigin {
 }
 
 impl CallOrigin {
+    /// Returns the number of the history's operation, if the call is one.
+    pub(crate) fn operation(self) -> Option<u32> {
+        if let Self::Client(_, number)
+        | Self::Compaction(number)
+        | Self::Application(number)
+        | Self::Lock(_, number) = self
+        {
+            Some(number)
+        } else {
+            None
+        }
+    }
+
     /// Whether the member itself made the call.
     pub(crate) fn is_own(self) -> bool {
         match self {
@@ -92,6 +108,31 @@ impl CallOrigin {
             | Self::Lock(..)
             | Self::Application(_)
             | Self::V2(..) => false,
+        }
+    }
+}
+
+/// Names a call in the trace.
+impl fmt::Display for CallOrigin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Client(_, number)
+            | Self::Compaction(number)
+            | Self::Application(number)
+            | Self::Lock(_, number) => write!(f, "#{number}"),
+            Self::Stream(client, _) => write!(f, "a new watch stream of c{client}"),
+            Self::Observer => f.write_str("a probe"),
+            Self::MemberChange => f.write_str("a membership change"),
+            Self::FieldRead(number) => write!(f, "the range probe beside #{number}"),
+            Self::InvalidRequest(number) => write!(f, "the invalid request beside #{number}"),
+            Self::Roles(number) => write!(f, "the query of roles beside #{number}"),
+            Self::Signed(..) => f.write_str("a probe with a JWT"),
+            Self::NewToken(number) => write!(f, "the token probe after #{number}"),
+            Self::Publish => f.write_str("its own publication"),
+            Self::Resign => f.write_str("its own leadership transfer"),
+            Self::V2(number, _) => write!(f, "the v2 request beside #{number}"),
+            Self::V2Expiry => f.write_str("its own expiry of v2 keys"),
+            Self::SlowRead(number) => write!(f, "slow reader {number}"),
         }
     }
 }
@@ -134,6 +175,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     for _ in 0..running.calls.len() {
         let next = cluster.hosts[member].running().and_then(|running| running.calls.pop_front());
         let Some(item) = next else { return };
+        cluster.out.trace.note_input(format_args!("{} at {}", item.origin(), Name(member)));
         match item {
             PendingCall::New(origin, call) => admit(cluster, hooks, member, origin, call),
             PendingCall::Admitted(origin, route) => advance(cluster, hooks, member, origin, route),
@@ -386,11 +428,8 @@ fn submit_to_consensus(
     if reads {
         cluster.report(hooks.checker.on_read_index_request(cluster, member, id));
     }
-    if let CallOrigin::Client(_, number)
-    | CallOrigin::Compaction(number)
-    | CallOrigin::Application(number)
-    | CallOrigin::Lock(_, number) = origin
-    {
+    events::calls::routed(cluster, member, origin, id);
+    if let Some(number) = origin.operation() {
         cluster.ledger.outcomes.record_request(number, id);
     }
     cluster.wake(member, Actor::Consensus);
@@ -434,11 +473,10 @@ pub(crate) fn deliver_responses(
             lifecycle::check_publication(cluster, member, &response);
         }
         if let Err(failure) = route.on_outcome(response) {
-            cluster.log(format_args!("{} answers {id} {failure}", Name(member)));
+            events::calls::answered(cluster, member, id, format_args!(" {failure}"));
             responses::respond(cluster, hooks, member, origin, Err(failure));
         } else if route.next() == Next::Done {
-            let line = format_args!("{} answers {id}", Name(member));
-            cluster.out.trace.numbers(cluster.now, &[member as u64, id.boot, id.n], line);
+            events::calls::answered(cluster, member, id, format_args!(""));
             let response = (route.finish(), omitted.remove(&id));
             lazy_responses::begin(cluster, hooks, member, origin, response);
         } else {

@@ -12,6 +12,7 @@ use quorate_core::api::{Failure, Unavailable, short_header};
 use quorate_core::limits::LoadKind;
 use quorate_core::router::{Call, Request, Response, Route};
 use quorate_core::store::{InParts, LazyMessage, Pin, Record, Values};
+use quorate_timeline::Category;
 
 use super::event::ReadEvent;
 use super::hooks::{CallResult, Hooks};
@@ -214,10 +215,11 @@ pub(crate) fn respond(
         let timeout = values::within_faults(cluster, timeout);
         router::schedule(cluster, member, timeout, ReadEvent::ClientLeaves(number));
     }
-    cluster.log(format_args!(
-        "{} responds to slow reader {number} with {keys} keys at revision {revision}",
-        Name(member)
-    ));
+    cluster.log(
+        member,
+        Category::Clients,
+        format_args!("responds to slow reader {number} with {keys} keys at revision {revision}"),
+    );
     response_memory::perform_actions(cluster, hooks, member);
     next_piece(cluster, hooks, member, number);
 }
@@ -257,7 +259,11 @@ pub(crate) fn send(
                 return load(cluster, hooks, member, number, values);
             }
             reader.values = Some(values);
-            cluster.log(format_args!("{} delays a value of {owner} for memory", Name(member)));
+            cluster.log(
+                member,
+                Category::Clients,
+                format_args!("delays a value of {owner} for memory"),
+            );
             response_memory::perform_actions(cluster, hooks, member);
         }
         Ok(Poll::Ready(Err(_))) => {
@@ -298,7 +304,11 @@ pub(crate) fn cancel(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, nu
 /// Drops the response of a client that has disconnected.
 pub(crate) fn disconnect(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
     if remove(cluster, hooks, member, number).is_some() {
-        cluster.log(format_args!("{} drops slow reader {number}, which has left", Name(member)));
+        cluster.log(
+            member,
+            Category::Clients,
+            format_args!("drops slow reader {number}, which has left"),
+        );
         cluster.out.count(Counter::ResponsesAbandoned);
     }
 }
@@ -324,17 +334,28 @@ fn finish(
     result: Result<(), Failure>,
 ) {
     let Some(read) = remove(cluster, hooks, member, number) else { return };
-    let name = Name(member);
     match (&result, read.interruption) {
         (Ok(()), _) => {
-            cluster.log(format_args!("{name} completes its response to slow reader {number}"));
+            cluster.log(
+                member,
+                Category::Clients,
+                format_args!("completes its response to slow reader {number}"),
+            );
         }
         (Err(_), Some(Interruption::ValuesRemoved)) => {
-            cluster.log(format_args!("{name} fails slow reader {number}: its values are removed"));
+            cluster.log(
+                member,
+                Category::Clients,
+                format_args!("fails slow reader {number}: its values are removed"),
+            );
         }
         (Err(_), Some(Interruption::Canceled)) => {}
         (Err(reason), None) => {
-            cluster.log(format_args!("{name} fails slow reader {number}: {reason}"));
+            cluster.log(
+                member,
+                Category::Clients,
+                format_args!("fails slow reader {number}: {reason}"),
+            );
         }
     }
     cluster.report(hooks.checker.on_slow_read(cluster, member, &read, &result));

@@ -16,8 +16,10 @@ use quorate_core::snapshotter::{PendingChunk, SnapshotRejection, Snapshotter};
 use quorate_core::store::{Recent, RefillStep, Values};
 use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal::{FileOp, Identity};
+use quorate_timeline::{Category, Subject};
 
 use super::checker::Check;
+use super::events;
 use super::hooks::Hooks;
 use super::symptoms::Symptom;
 use super::timeline::Phase;
@@ -27,6 +29,7 @@ use super::{
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::State;
 use crate::env::archive::ReadError;
@@ -121,7 +124,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     let Some(running) = host.running() else { return Ok(()) };
     if let Some(op) = running.snapshots.ops.pop_front() {
         host.data.snapshots.execute(&op);
-        cluster.log(format_args!("{} shelf {op}", Name(member)));
+        cluster.log(member, Category::Snapshots, format_args!("shelf {op}"));
         hooks.moment(cluster, member, Moment::Operates);
         if !cluster.is_alive(member, boot) {
             return Ok(());
@@ -233,8 +236,12 @@ fn capture(
 ) -> Result<Poll<()>, ReadError> {
     let running = cluster.hosts[member].running().expect("it has an order");
     if offset == 0 && !running.snapshots.values.is_waiting() && running.applier.is_suspended() {
-        let (name, index) = (Name(member), running.store.applied().index.next());
-        cluster.log(format_args!("{name} begins a snapshot while entry {index} is suspended"));
+        let index = running.store.applied().index.next();
+        cluster.log(
+            member,
+            Category::Snapshots,
+            format_args!("begins a snapshot while entry {index} is suspended"),
+        );
         cluster.out.count(Counter::SnapshotsMidEntry);
     }
     backend_reads::load_in(cluster, member, "a snapshot", |it| &mut it.snapshots.values)?;
@@ -287,7 +294,7 @@ fn persist_chunk(
     hooks.checker.on_snapshot_chunk(cluster, member, chunk.offset)?;
     let Some(error) = error else { return Ok(()) };
     let name = Name(member);
-    cluster.log(format_args!("{name} refuses {}: {error}", chunk));
+    cluster.log(member, Category::Snapshots, format_args!("refuses {}: {error}", chunk));
     if !must_accept {
         return Ok(());
     }
@@ -353,7 +360,10 @@ pub(crate) fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -
     if let Some(running) = host.running() {
         running.snapshots.refill = Some((snapshot, running.store.revision(), steps.into()));
     }
-    cluster.log(format_args!("{} installs {snapshot}", Name(member)));
+    cluster.out.trace.add(cluster.now, &[member as u64, snapshot.index.0], || {
+        let event = events::other(member, Category::Snapshots, format!("installs {snapshot}"));
+        event.about([subjects::entry(snapshot), Subject::Compaction])
+    });
     cluster.out.count(Counter::SnapshotsInstalled);
     lost_backend::mark_recovered(cluster, member);
     hooks.checker.on_apply_wakeup(cluster, member)?;

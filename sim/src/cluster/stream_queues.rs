@@ -10,9 +10,11 @@ use prost::Message as _;
 use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::store::{Pin, Values};
 use quorate_core::watch::{CloseReason, Message, StreamId, WatchInput};
+use quorate_timeline::Category;
 
 use super::body::Body;
 use super::event::ReadEvent;
+use super::events;
 use super::hooks::Hooks;
 use super::loader::{self, Waiter};
 use super::response_memory::{self, Owner};
@@ -197,7 +199,7 @@ pub(crate) fn load(
                 );
                 cluster.fail(Violation::new(Invariant::WatchPrevKv, what));
             }
-            cluster.log(format_args!("{name} fails {stream}: {reason}"));
+            cluster.log(member, Category::Clients, format_args!("fails {stream}: {reason}"));
             fail(cluster, hooks, member, stream);
         }
     }
@@ -217,7 +219,7 @@ fn deliver(
     (queue.body, queue.unread) = (None, queue.unread + 1);
     queue.unread_since.get_or_insert(cluster.now);
     running.budget.set_unread_since(Owner::Stream(stream), queue.unread_since);
-    cluster.log(format_args!("{} tells {stream} {message}", Name(member)));
+    events::watches::delivered(cluster, member, stream, &message, &response);
     let response = (response, message.encoded_len());
     hooks.callers.on_watch_response(cluster, hooks.checker, member, stream, response);
 }

@@ -136,7 +136,7 @@ pub(crate) fn retransmit_now(cluster: &mut Cluster) {
 
 /// Whether a stream will still deliver a request to take over leadership.
 pub(crate) fn holds_timeout_now(cluster: &Cluster) -> bool {
-    let mut frames = cluster.streams.frames();
+    let mut frames = cluster.streams.frames().map(|(_, written)| &written.frame);
     frames.any(|it| matches!(it, Frame::Message(Envelope { message: Message::TimeoutNow, .. }, _)))
 }
 

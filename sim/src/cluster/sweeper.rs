@@ -5,10 +5,12 @@
 use std::time::Duration;
 
 use quorate_core::store::{Left, Store};
+use quorate_timeline::{Category, Subject};
 
+use super::events;
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, cache, disk_space, router};
+use super::{Cluster, cache, disk_space, router};
 use crate::base::counters::Counter;
 use crate::plan::{Actor, Moment};
 
@@ -68,7 +70,10 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.out.add(Counter::BytesRetained, added);
     cluster.report(hooks.checker.on_sweep(cluster, member, swept.left, added));
     router::deliver_responses(cluster, hooks, member, unblocked);
-    cluster.log(format_args!("{} removes {removed} rows", Name(member)));
+    cluster.out.trace.add(cluster.now, &[member as u64, removed as u64], || {
+        let event = events::other(member, Category::Store, format!("removes {removed} rows"));
+        event.about((removed > 0).then_some(Subject::Compaction))
+    });
     cluster.out.count(Counter::SweepSteps);
     cluster.out.add(Counter::RowsRemoved, removed as u64);
     extend_deadline(cluster, removed + usize::from(retained < before));

@@ -5,14 +5,16 @@
 
 use quorate_core::member::Input;
 use quorate_core::wal::FileOp;
+use quorate_timeline::Category;
 
 use super::checker::Check;
+use super::events;
 use super::hooks::Hooks;
 use super::host::{Process, Stage};
 use super::symptoms::Symptom;
 use super::{Cluster, Name, planner, preallocator, process, timeline};
 use crate::base::counters::Counter;
-use crate::base::keyed_rng::{KeyedRng, fold};
+use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::Micros;
 use crate::base::violation::{Invariant, Violation};
 use crate::env::disk::Disk;
@@ -58,24 +60,16 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
         if let FileOp::Write { offset, .. } = op {
             process.last_write_offset = offset;
         }
-        let line = format_args!("{} {}", Name(member), OpSummary(&op));
-        match &op {
-            FileOp::Write { name, offset, bytes } => {
-                let numbers = [member as u64, fold(name.as_bytes()), *offset, bytes.len() as u64];
-                cluster.out.trace.numbers(cluster.now, &numbers, line);
-            }
-            FileOp::Sync { name } => {
-                cluster.out.trace.numbers(
-                    cluster.now,
-                    &[member as u64, fold(name.as_bytes())],
-                    line,
-                );
-            }
-            FileOp::Create { .. }
+        let [first, second] = match &op {
+            FileOp::Write { offset, bytes, .. } => [*offset, bytes.len() as u64],
+            FileOp::Sync { .. }
+            | FileOp::Create { .. }
             | FileOp::Rename { .. }
             | FileOp::Remove { .. }
-            | FileOp::SyncDir => cluster.log(line),
-        }
+            | FileOp::SyncDir => [0, 0],
+        };
+        let event = || events::other(member, Category::Disk, OpSummary(&op).to_string());
+        cluster.out.trace.add(cluster.now, &[member as u64, first, second], event);
         count_operation(cluster, &op);
         operation_moments(cluster, hooks, member, boot, &op);
         if cluster.is_alive(member, boot) {

@@ -14,6 +14,7 @@ use quorate_core::watch::{
 };
 
 use super::checker::Check;
+use super::events;
 use super::hooks::Hooks;
 use super::{CLUSTER, Cluster, Name, backend_reads, stream_queues, values};
 use crate::base::counters::Counter;
@@ -111,6 +112,10 @@ impl HubActor {
         opens
     }
 
+    pub(crate) fn state(&self) -> &Hub {
+        self.watching.hub()
+    }
+
     /// Whether a watcher is catching up.
     pub(crate) fn has_unsynced(&self) -> bool {
         self.watching.hub().counts().slow > 0
@@ -197,12 +202,13 @@ pub(crate) fn reopen_hub(cluster: &mut Cluster, member: usize) {
 /// Puts an input into the inbox of the hub.
 pub(crate) fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
     stream_queues::on_input(cluster, member, &input);
-    let Some(running) = cluster.hosts[member].running() else { return };
-    if !matches!(input, WatchInput::Drained { .. }) {
-        let line = format_args!("{} hub: {input}", Name(member));
-        cluster.out.trace.numbers(cluster.now, &[member as u64], line);
+    if cluster.hosts[member].as_running().is_none() {
+        return;
     }
-    running.hub.inbox.push_back(input);
+    events::watches::input(cluster, member, &input);
+    if let Some(running) = cluster.hosts[member].running() {
+        running.hub.inbox.push_back(input);
+    }
     wake_hub(cluster, member);
 }
 
@@ -255,6 +261,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     running.hub.prepare();
     let mut inputs = std::mem::take(&mut running.hub.inputs);
     let offered = inputs.len();
+    events::watches::note_inputs(cluster, member, &inputs);
     hooks.checker.on_hub_inputs(cluster, member, &inputs)?;
     let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
@@ -278,6 +285,7 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
         );
         return Violation::of(Invariant::BoundedMemory, what);
     }
+    events::watches::regrouped(cluster, member);
     hooks.checker.on_hub_turn(cluster, member, taken, &dispatch)?;
     if left_work {
         let what = format!(

@@ -3,7 +3,9 @@
 //! At most a minority of the members is affected. Otherwise the plan itself would destroy the
 //! cluster. Backends are the exception, because a WAL or a single peer can replace them.
 
-use super::quorum_guard;
+use quorate_timeline::Category;
+
+use super::{quorum_guard, skip};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::spec;
@@ -11,7 +13,7 @@ use crate::base::time::MILLI;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::Hooks;
 use crate::cluster::host::Host;
-use crate::cluster::{Cluster, Name, admission, process};
+use crate::cluster::{Cluster, admission, process};
 use crate::env::data_directory::DataDirectory;
 use crate::env::disk::Disk;
 use crate::plan::Files;
@@ -30,7 +32,7 @@ pub(crate) fn corrupt(
 ) {
     let is_new = files == Files::WholeWal && !admission::has_joined(cluster, member);
     if is_spared(cluster, member) || !cluster.hosts[member].wal_initialized || is_new {
-        return cluster.log(format_args!("{} is spared", Name(member)));
+        return skip(cluster, fault, Some(member));
     }
     process::crash(cluster, hooks, member, false);
     let rng = cluster.keyed_rng("corruption").of(u64::from(fault));
@@ -39,7 +41,7 @@ pub(crate) fn corrupt(
     if files == Files::WholeWal {
         (host.corrupted, host.needs_repair, host.data.log) = (true, true, Disk::default());
         cluster.out.count(Counter::WalsLost);
-        return cluster.log(format_args!("{} has lost its log", Name(member)));
+        return cluster.log(member, Category::Faults, format_args!("has lost its log"));
     }
     let disk = if files == Files::Snapshot { &mut host.data.snapshots } else { &mut host.data.log };
     let among = |name: &str| files != Files::WalSegments || name != PROMISED_FILE;
@@ -51,7 +53,7 @@ pub(crate) fn corrupt(
     // names it. If either is corrupted, only a peer can supply the keyspace.
     host.backend_lost |= host.data.synced_position().index < base;
     cluster.out.count(Counter::BitsFlipped);
-    cluster.log(format_args!("{} has rot in {name} at {offset}", Name(member)));
+    cluster.log(member, Category::Faults, format_args!("has rot in {name} at {offset}"));
 }
 
 /// Whether this member must not lose data, because too many already have. During bootstrap no
@@ -74,17 +76,17 @@ fn is_spared(cluster: &Cluster, member: usize) -> bool {
 /// Kills a member and deletes its data directory. This is skipped until every initial member has
 /// voted or followed a leader. Otherwise such members could unknowingly bootstrap the cluster
 /// again, together with the wiped one.
-pub(crate) fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, fault: u32) {
     let initial_count = cluster.plan.settings.members as usize;
     let all_promised = (0..initial_count).all(|member| cluster.raft_model.has_promised(member));
     if is_spared(cluster, member) || !all_promised || would_bootstrap_again(cluster, member) {
-        return cluster.log(format_args!("{} is spared", Name(member)));
+        return skip(cluster, fault, Some(member));
     }
     process::crash(cluster, hooks, member, false);
     replace_directory(cluster, member, DataDirectory::default());
     cluster.hosts[member].wal_initialized = false;
     cluster.out.count(Counter::DirectoriesLost);
-    cluster.log(format_args!("{} has lost its data directory", Name(member)));
+    cluster.log(member, Category::Faults, format_args!("has lost its data directory"));
 }
 
 /// Whether at least half of the initial members would have lost their directories. They could not
@@ -111,11 +113,16 @@ pub(crate) fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: u
 /// Kills a member and restores the copy of its data directory. This is skipped unless every peer
 /// has seen a later start of the member, because a peer that has not could mistake the copy for the
 /// current state.
-pub(crate) fn restore_stale_copy(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn restore_stale_copy(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    fault: u32,
+) {
     let Some(copy) = cluster.hosts[member].copy.take() else { return };
     // A copy taken before the WAL was initialized is equivalent to an empty directory.
     if !cluster.hosts[member].copy_has_wal {
-        wipe(cluster, hooks, member);
+        wipe(cluster, hooks, member, fault);
         return cluster.schedule_after(MILLI, Event::Start { host: member });
     }
     admission::handshake_with_all(cluster, hooks, member);
@@ -125,7 +132,7 @@ pub(crate) fn restore_stale_copy(cluster: &mut Cluster, hooks: &mut Hooks, membe
         || is_spared(cluster, member)
         || !others.clone().all(|other| admission::knows_later_start(cluster, other, member, &copy))
     {
-        return cluster.log(format_args!("{} is spared", Name(member)));
+        return skip(cluster, fault, Some(member));
     }
     process::crash(cluster, hooks, member, false);
     replace_directory(cluster, member, *copy);
@@ -133,7 +140,7 @@ pub(crate) fn restore_stale_copy(cluster: &mut Cluster, hooks: &mut Hooks, membe
     cluster.hosts[member].needs_repair = cluster.hosts[member].copy_is_corrupted;
     cluster.hosts[member].backend_lost = cluster.hosts[member].copy_lacks_backend;
     cluster.out.count(Counter::OldCopiesRestored);
-    cluster.log(format_args!("{} has an older data directory", Name(member)));
+    cluster.log(member, Category::Faults, format_args!("has an older data directory"));
     cluster.schedule_after(MILLI, Event::Start { host: member });
 }
 
@@ -167,10 +174,10 @@ fn can_replace_backends(cluster: &Cluster, member: usize) -> bool {
 }
 
 /// Kills a member and deletes its backend, unless the cluster could not recover from that.
-pub(crate) fn lose_backend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub(crate) fn lose_backend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, fault: u32) {
     let can_recover = !is_spared(cluster, member) || can_replace_backends(cluster, member);
     if !can_recover || !cluster.hosts[member].wal_initialized {
-        return cluster.log(format_args!("{} is spared", Name(member)));
+        return skip(cluster, fault, Some(member));
     }
     process::crash(cluster, hooks, member, false);
     let host = &mut cluster.hosts[member];
@@ -178,5 +185,5 @@ pub(crate) fn lose_backend(cluster: &mut Cluster, hooks: &mut Hooks, member: usi
     host.data.store.sync();
     host.backend_lost = true;
     cluster.out.count(Counter::StoresLost);
-    cluster.log(format_args!("{} has lost its key space", Name(member)));
+    cluster.log(member, Category::Faults, format_args!("has lost its key space"));
 }

@@ -13,6 +13,8 @@ mod reconfiguration;
 use std::fmt;
 use std::mem::discriminant;
 
+use quorate_timeline::{Category, Kind, Lane, Subject};
+
 use self::effects::Effects;
 use crate::base::counters::Counter;
 use crate::cluster::event::Event;
@@ -123,7 +125,15 @@ impl Faults {
         if matches!(fault.what, FaultKind::CutRoles(..)) && links.is_empty() {
             targets.clear();
         }
-        cluster.out.trace.event(cluster.now, format_args!("begin {written}{}", Targets(&targets)));
+        cluster.out.trace.add(cluster.now, &[fault.id.into(), targets.len() as u64], || {
+            let kind = Kind::FaultBegins { id: fault.id.into(), label: written.what.to_string() };
+            let text = format!("begin {written}{}", Targets(&targets));
+            let event = quorate_timeline::Event::new(Lane::Outside, kind, text);
+            event.about(targets.iter().copied().map(Subject::Member))
+        });
+        if targets.is_empty() && links.is_empty() && !matches!(fault.what, FaultKind::Drop(_)) {
+            skip(cluster, fault.id, None);
+        }
         let mut active = Active { index, targets: Vec::new(), links };
         active.targets.extend(targets.iter().map(|member| (*member, cluster.hosts[*member].boots)));
         self.effects.begin(cluster, &active);
@@ -141,7 +151,8 @@ impl Faults {
         };
         let active = self.active.swap_remove(found);
         let fault = cluster.plan.faults[index].clone();
-        cluster.log(format_args!("end fault {}", fault.id));
+        let event = || quorate_timeline::Event::fault_ends(fault.id.into());
+        cluster.out.trace.add(cluster.now, &[fault.id.into()], event);
         self.effects.end(cluster, index);
         let hit = active.targets.iter().map(|(member, _)| *member).collect::<Vec<_>>();
         let same_process = |(member, boot): &(usize, u64)| {
@@ -170,8 +181,9 @@ impl Faults {
             }
             FaultKind::OldCopy(_) => {
                 let before = effects::immediate(cluster);
-                hit.iter()
-                    .for_each(|member| data_loss::restore_stale_copy(cluster, hooks, *member));
+                for member in hit {
+                    data_loss::restore_stale_copy(cluster, hooks, member, fault.id);
+                }
                 self.effects.credit(cluster, index, before);
             }
             FaultKind::Stop(_) => {
@@ -250,6 +262,18 @@ impl Faults {
     }
 }
 
+/// Records that a fault spares a member that the cluster needs, or else that it has no target.
+fn skip(cluster: &mut Cluster, id: u32, spared: Option<usize>) {
+    cluster.out.trace.add(cluster.now, &[id.into()], || {
+        let reason = match spared {
+            Some(member) => format!("{} is spared, or the cluster could not recover", Name(member)),
+            None => "it has no target at this time".to_owned(),
+        };
+        let (kind, text) = (Kind::FaultSkipped(id.into()), format!("skip fault {id}: {reason}"));
+        quorate_timeline::Event::new(Lane::Outside, kind, text).about(spared.map(Subject::Member))
+    });
+}
+
 /// Displays the members that a fault affects, as a suffix of its trace line.
 struct Targets<'a>(&'a [usize]);
 
@@ -312,10 +336,10 @@ fn apply_fault(
             targets.iter().for_each(|member| cluster.hosts[*member].low_space.push(id));
         }
         FaultKind::Wipe(_) => {
-            targets.iter().for_each(|member| data_loss::wipe(cluster, hooks, *member));
+            targets.iter().for_each(|member| data_loss::wipe(cluster, hooks, *member, id));
         }
         FaultKind::LoseBackend(_) => {
-            targets.iter().for_each(|member| data_loss::lose_backend(cluster, hooks, *member));
+            targets.iter().for_each(|member| data_loss::lose_backend(cluster, hooks, *member, id));
         }
         FaultKind::OldCopy(_) => {
             targets.iter().for_each(|member| data_loss::copy_directory(cluster, hooks, *member));
@@ -373,7 +397,9 @@ fn apply_fault(
         FaultKind::Drop(message) => {
             if let Some(envelope) = cluster.network.drop_one(*message) {
                 cluster.out.count(Counter::PartitionedInFlight);
-                cluster.log(format_args!("drop {envelope}"));
+                cluster.log_outside(Category::Faults, format_args!("drop {envelope}"));
+            } else {
+                skip(cluster, id, None);
             }
         }
         FaultKind::OnFollower(..) => unreachable!("`Faults::new` has unwrapped it"),

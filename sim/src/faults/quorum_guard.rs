@@ -6,7 +6,7 @@
 //! majority once the removals complete, though not necessarily before.
 
 use crate::base::ids::{id, index_of};
-use crate::cluster::{Cluster, Name};
+use crate::cluster::Cluster;
 
 /// Whether the cluster can still make progress if this member also loses its data.
 pub(crate) fn can_lose(cluster: &Cluster, member: usize) -> bool {
@@ -20,7 +20,6 @@ pub(crate) fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
     let is_lost = |host: usize| cluster.hosts[host].has_lost_data();
     let any = (0..cluster.hosts.len()).any(is_lost);
     if any && !is_lost(member) && !intact_outnumber_lost(cluster, is_lost, |host| host == member) {
-        cluster.log(format_args!("{} is needed", Name(member)));
         return true;
     }
     cluster.hosts[member].removal_requested = true;

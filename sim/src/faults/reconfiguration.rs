@@ -20,7 +20,9 @@ pub(crate) fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, t
     match op {
         MemberOp::Return => return start_removed(cluster, target),
         MemberOp::Add | MemberOp::AddLearner => wipe_removed(cluster, target),
-        MemberOp::Remove if quorum_guard::must_keep(cluster, target) => return,
+        MemberOp::Remove if quorum_guard::must_keep(cluster, target) => {
+            return super::skip(cluster, number, Some(target));
+        }
         MemberOp::Remove | MemberOp::Promote | MemberOp::Update => {}
     }
     let target_id = id(target).0;

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use quorate_core::api::{Failure, Unavailable};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::Request;
+use quorate_timeline::Subject;
 
 use super::latency::{LEASES, Latency, expected_latency, kind};
 use crate::base::counters::Counter;
 use crate::base::spec;
+use crate::base::subjects;
 use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -154,7 +156,8 @@ impl Checker for Availability {
                 Name(member),
                 Span(since)
             );
-            return Err(Violation::new(invariant, what));
+            return Err(Violation::new(invariant, what)
+                .about([subjects::call(number), Subject::Member(member)]));
         }
         Ok(())
     }

@@ -11,9 +11,9 @@ use quorate_core::quorum::Configuration;
 use quorate_core::store::{Effects, Store};
 use quorate_core::types::NodeId;
 
-use super::wording;
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};

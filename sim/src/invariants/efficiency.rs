@@ -16,12 +16,12 @@ use quorate_core::snap::SnapshotTask;
 use quorate_core::types::{Index, NodeId, Term};
 use quorate_core::wal::Write;
 
-use super::wording;
 use crate::base::fast_map::FastMap;
 use crate::base::ids::index_of;
 use crate::base::keyed_rng::fold;
 use crate::base::time::{MILLI, Micros, SECOND, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::links;
 use crate::cluster::member_time::MemberTime;

@@ -6,7 +6,9 @@
 use quorate_core::member::{Input, Round};
 use quorate_core::raft::{AppendEntries, Message, RoleKind};
 use quorate_core::types::Index;
+use quorate_timeline::Subject;
 
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::raft_model::Turn;
@@ -75,5 +77,6 @@ fn check(member: usize, turn: &Turn, limit: Option<CommitLimit>) -> Check {
         "follower {name} advances its commit index to {commit}; expected at most {max}, the \
          last entry that the leader confirmed"
     );
-    Violation::of(Invariant::StateMachineSafety, what)
+    Err(Violation::new(Invariant::StateMachineSafety, what)
+        .about([subjects::index(commit), Subject::Member(member)]))
 }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::startup::{Incarnation, JoinReply};
 
-use super::wording;
 use crate::base::ids::{id, index_of};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, admission};
 

@@ -13,11 +13,13 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::member::Round;
 use quorate_core::store::Fact;
 use quorate_core::types::{Index, LeaseId, Seconds, Term};
+use quorate_timeline::Subject;
 
-use super::wording;
 use crate::base::counters::Counter;
+use crate::base::subjects;
 use crate::base::time::{MILLI, Micros, SECOND, Span};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
@@ -60,7 +62,8 @@ impl LeaseGrace {
                             wording::brief(&written.map(|it| it.0)),
                             wording::brief(&self.grants.get(&id).map(|it| it.0))
                         );
-                        return Violation::of(Invariant::OwnCheckpoint, what);
+                        return Err(Violation::new(Invariant::OwnCheckpoint, what)
+                            .about([subjects::lease(id)]));
                     }
                 }
                 Fact::Restored
@@ -120,7 +123,8 @@ impl LeaseGrace {
                             Span(led),
                             Span(due)
                         );
-                        return Violation::of(Invariant::LeaseGrace, what);
+                        return Err(Violation::new(Invariant::LeaseGrace, what)
+                            .about([subjects::lease(id), Subject::Member(leader)]));
                     }
                 }
                 Fact::Restored
@@ -162,7 +166,7 @@ fn check_min_ttl(cluster: &Cluster, facts: &[Fact]) -> Check {
     });
     let Some((id, ttl)) = granted else { return Ok(()) };
     let what = format!("lease {id} is granted for {ttl}; the minimum is {min_ttl} s");
-    Violation::of(Invariant::LeaseGrace, what)
+    Err(Violation::new(Invariant::LeaseGrace, what).about([subjects::lease(*id)]))
 }
 
 /// Returns the index of the grant that a command's checkpoint for this lease refers to.

@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use quorate_core::member::{Input, Round};
 use quorate_core::request::{Request, RequestOutcome};
 use quorate_core::types::RequestId;
+use quorate_timeline::Subject;
 
 use crate::base::ids::id;
+use crate::base::subjects;
 use crate::base::time::{Micros, SECOND, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -68,7 +70,8 @@ impl Checker for LeaseRequests {
                      expected at least {committed}, the commit index when it arrived",
                     Name(member)
                 );
-                return Violation::of(Invariant::AccurateResponses, what);
+                return Err(Violation::new(Invariant::AccurateResponses, what)
+                    .about([subjects::request(*id), Subject::Member(member)]));
             }
         }
         Ok(())
@@ -121,7 +124,8 @@ impl Checker for LeaseRequests {
                 Span(waited),
                 Span(limit)
             );
-            return Violation::of(Invariant::Latency, what);
+            return Err(Violation::new(Invariant::Latency, what)
+                .about([subjects::request(*id), Subject::Member(member)]));
         }
         Ok(())
     }

@@ -7,10 +7,10 @@ use quorate_core::api::{Failure, RequestError, Response as Applied, Unavailable}
 use quorate_core::router::Response;
 use quorate_core::types::NodeId;
 
-use super::wording;
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;

@@ -75,7 +75,6 @@ mod v2_keys;
 mod value_cache;
 mod wakeups;
 mod watch_progress;
-pub(crate) mod wording;
 
 use crate::cluster::checker::Checker;
 

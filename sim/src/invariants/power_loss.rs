@@ -11,6 +11,7 @@ use quorate_core::startup::Keyspace;
 use quorate_core::store::Store;
 use quorate_core::types::LogId;
 use quorate_core::wal::{self, FileOp, Found, Recovered};
+use quorate_timeline::Subject;
 
 use crate::base::counters::Counter;
 use crate::base::keyed_rng::{KeyedRng, fold};
@@ -96,9 +97,9 @@ impl PowerLoss {
             let mut data = host.data.clone();
             data.lose_power(host.process.as_ref(), rng.of(nth));
             let checked = self.check_recovery(cluster, member, data, before.take());
-            before = checked.map_err(|Violation { invariant, what, .. }| {
+            before = checked.map_err(|Violation { invariant, what, subjects, .. }| {
                 let what = format!("if {} lost power now: {what}", Name(member));
-                Violation::new(invariant, what)
+                Violation::new(invariant, what).about(subjects).about([Subject::Member(member)])
             })?;
         }
         Ok(())

@@ -8,6 +8,7 @@ use quorate_core::member::Round;
 use quorate_core::request::RequestOutcome;
 use quorate_core::types::RequestId;
 
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::raft_model::Turn;
@@ -87,4 +88,5 @@ fn violation(id: RequestId) -> Violation {
         id.member
     );
     Violation::new(Invariant::AccurateResponses, what)
+        .about([subjects::request(id), subjects::node(id.member)])
 }

@@ -4,16 +4,17 @@
 //! Clients rarely notice a stale read index, so each one is checked when it is granted. A violation
 //! is reported only when the run ends, because the history checker explains it better.
 
-use std::fmt::Display;
-
 use quorate_core::member::Round;
 use quorate_core::raft::Envelope;
 use quorate_core::request::RequestOutcome;
+use quorate_core::types::Index;
 use quorate_core::types::RequestId;
 use quorate_core::wal::Write;
+use quorate_timeline::Subject;
 
 use super::read_quorum::ReadQuorum;
 use crate::base::fast_map::FastMap;
+use crate::base::subjects;
 use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -53,12 +54,7 @@ impl Checker for ReadIndexes {
     /// Checks a linearizable read that skips ReadIndex because its member appears to be the sole
     /// voter.
     fn on_local_read(&mut self, cluster: &Cluster, member: usize) -> Check {
-        self.check_read(
-            cluster,
-            member,
-            &"without ReadIndex",
-            (cluster.now, cluster.raft_model.committed()),
-        );
+        self.check_read(cluster, member, None, (cluster.now, cluster.raft_model.committed()));
         Ok(())
     }
 
@@ -93,7 +89,7 @@ impl ReadIndexes {
     /// Checks a read that consensus has just allowed to proceed.
     fn check_readable(&mut self, cluster: &Cluster, member: usize, id: RequestId) {
         if let Some(arrival) = self.pending.remove(&id) {
-            self.check_read(cluster, member, &format_args!("request {id}"), arrival);
+            self.check_read(cluster, member, Some(id), arrival);
         }
     }
 
@@ -101,27 +97,32 @@ impl ReadIndexes {
         &mut self,
         cluster: &Cluster,
         member: usize,
-        id: &dyn Display,
+        request: Option<RequestId>,
         (at, committed): (Micros, u64),
     ) {
         let Some(store) = cluster.hosts[member].store() else { return };
         let applied = store.applied().index.0;
         let name = Name(member);
+        let id = || request.map_or("without ReadIndex".to_owned(), |id| format!("request {id}"));
         let what = if applied < committed {
             format!(
-                "{name} serves a linearizable read ({id}) at applied index {applied}; expected \
-                 at least {committed}, the commit index when it arrived"
+                "{name} serves a linearizable read ({}) at applied index {applied}; expected \
+                 at least {committed}, the commit index when it arrived",
+                id()
             )
         } else if !self.quorum.is_confirmed(cluster, at) {
             format!(
-                "{name} serves a linearizable read ({id}), but no quorum has confirmed a leader \
+                "{name} serves a linearizable read ({}), but no quorum has confirmed a leader \
                  since it arrived {} earlier",
+                id(),
                 Span(cluster.now - at)
             )
         } else {
             return;
         };
-        let violation = Violation::new(Invariant::AccurateResponses, what);
+        let violation = Violation::new(Invariant::AccurateResponses, what)
+            .about(request.map(subjects::request))
+            .about([subjects::index(Index(committed)), Subject::Member(member)]);
         self.first_violation.get_or_insert(violation.at(cluster.now));
     }
 }

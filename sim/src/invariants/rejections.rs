@@ -2,9 +2,9 @@
 
 use quorate_core::api::{Failure, RequestError};
 
-use super::wording;
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;

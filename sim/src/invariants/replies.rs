@@ -16,13 +16,15 @@ use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::Request;
 use quorate_core::store::{Loader, Step, Store};
 use quorate_core::types::{Index, LeaseId, NodeId, Term};
+use quorate_timeline::Subject;
 
 use super::permissions::is_denial;
-use super::wording;
 use crate::base::counters::Counter;
 use crate::base::ids::id;
+use crate::base::subjects;
 use crate::base::time::{MILLI, Micros};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{Check, Checker, ClientCall};
 use crate::cluster::member_time::MemberTime;
 use crate::cluster::reply::Reply;
@@ -86,7 +88,8 @@ impl Checker for Replies {
         cluster.out.tally(Counter::ResponsesChecked, 1);
         if let Some(what) = contradiction(expectation, observed) {
             let what = format!("{} responds to operation {number} and {what}", Name(member));
-            return Violation::of(Invariant::AccurateResponses, what);
+            return Err(Violation::new(Invariant::AccurateResponses, what)
+                .about([subjects::call(number), Subject::Member(member)]));
         }
         Ok(())
     }
@@ -160,7 +163,11 @@ fn check_denial(
              it to apply entry {newest} first, which may grant the permission",
             Name(member)
         );
-        return Violation::of(Invariant::AccurateResponses, what);
+        return Err(Violation::new(Invariant::AccurateResponses, what).about([
+            subjects::call(number),
+            subjects::index(newest),
+            Subject::Member(member),
+        ]));
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use quorate_core::snap::SnapshotFiles;
 use quorate_core::startup::{self, Incarnation, Roster};
 use quorate_core::types::HardState;
 use quorate_core::wal::{self, Found, Recovered};
+use quorate_timeline::Subject;
 
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -61,7 +62,8 @@ impl Checker for Restart {
                     "{} is idle, but would not survive a power loss: {reason}",
                     Name(member)
                 );
-                return Violation::of(Invariant::MemberMustStart, what);
+                return Err(Violation::new(Invariant::MemberMustStart, what)
+                    .about([Subject::Member(member)]));
             }
         }
         Ok(())

@@ -8,9 +8,9 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::{Database, Restoration, Store, Summary};
 use quorate_core::watch::{Hub, StreamId, WatchActor, WatchInput};
 
-use super::wording;
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::backups::Content;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, watch_hub};

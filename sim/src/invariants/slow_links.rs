@@ -13,10 +13,10 @@ use quorate_core::router::Request;
 use quorate_core::snap::SnapshotTask;
 use quorate_core::types::{NodeId, Term};
 
-use super::wording;
 use crate::base::ids::{id, index_of};
 use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::raft_model::Turn;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::watch::{Dispatch, WatchInput};
+use quorate_timeline::Subject;
 
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -46,7 +47,8 @@ impl Checker for WatchProgress {
                  last revision whose events it has dispatched",
                 Name(member)
             );
-            return Violation::of(Invariant::WatchBookmarkable, what);
+            return Err(Violation::new(Invariant::WatchBookmarkable, what)
+                .about([Subject::Revision(shown), Subject::Member(member)]));
         }
         Ok(())
     }

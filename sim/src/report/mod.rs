@@ -3,11 +3,15 @@
 #[cfg(not(target_family = "wasm"))]
 mod assertions;
 #[cfg(not(target_family = "wasm"))]
-pub(crate) mod events;
-#[cfg(not(target_family = "wasm"))]
 pub mod experiment;
-mod names;
+#[cfg(not(target_family = "wasm"))]
+mod finding;
+#[cfg(not(target_family = "wasm"))]
+mod history;
 pub mod page;
+pub mod recorder;
+#[cfg(not(target_family = "wasm"))]
+pub mod replay;
 #[cfg(not(target_family = "wasm"))]
 pub mod skipped;
 #[cfg(not(target_family = "wasm"))]

@@ -1,109 +1,82 @@
-//! Records a run, and passes it to the timeline page with its plan and verdict.
+//! Passes a run to the timeline page, with its plan and verdict.
 
-use std::sync::{Arc, Mutex, PoisonError};
-
-use quorate_timeline::numbers;
+use quorate_checks::explain::Explanation;
+use quorate_timeline::Subject;
+#[cfg(not(target_family = "wasm"))]
+use quorate_timeline::{Event, Story};
 use serde_json::{Value, json};
 
-use super::names::with_names;
-use crate::base::time::Micros;
-use crate::base::trace::Reader;
-use crate::base::violation::{Invariant, Violation};
+#[cfg(not(target_family = "wasm"))]
+use super::finding::Finding;
+#[cfg(not(target_family = "wasm"))]
+use crate::base::violation::Invariant;
 use crate::plan::Plan;
 use crate::run::Outcome;
 
 /// Keys and values are truncated to this many characters.
 const MAX_TEXT_CHARS: usize = 48;
+/// The page opens on this many events of the subjects' history.
+#[cfg(not(target_family = "wasm"))]
+const HISTORY_EVENTS: usize = 60;
 
-/// Records the trace lines of a run.
-#[derive(Clone, Debug, Default)]
-pub struct Recorder(Arc<Mutex<Vec<String>>>);
-
-impl Recorder {
-    /// Returns a reader that records each line, and also passes it to `other`.
-    #[must_use]
-    pub fn reader(&self, mut other: Option<Reader>) -> Reader {
-        let lines = Arc::clone(&self.0);
-        Box::new(move |line| {
-            lines.lock().unwrap_or_else(PoisonError::into_inner).push(line.to_owned());
-            if let Some(other) = &mut other {
-                other(line);
-            }
-        })
-    }
-
-    /// Removes and returns the recorded lines.
-    #[must_use]
-    pub fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Renders the recorded run as HTML. `origin` describes how to reproduce it.
-    #[must_use]
-    pub fn page(&self, plan: &Plan, origin: &str, outcome: &Outcome) -> String {
-        let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Story(mut story) = Story::new(plan);
-        let result = outcome.verdict.as_ref();
-        story.set_application(result.is_err_and(|it| it.invariant == Invariant::Application));
-        let mut changes = outcome.logs.changes.iter().peekable();
-        for (count, line) in (1..).zip(lines.iter()) {
-            story.add(line);
-            while let Some((_, member, change)) = changes.next_if(|(lines, ..)| *lines <= count) {
-                story.change_log(*member, change);
-            }
+/// Renders a run as HTML. `origin` describes how to reproduce it.
+#[cfg(not(target_family = "wasm"))]
+#[must_use]
+pub fn page(plan: &Plan, origin: &str, outcome: &Outcome, events: &[Event]) -> String {
+    let result = outcome.verdict.as_ref();
+    let is_application = result.is_err_and(|it| it.invariant == Invariant::Application);
+    let mut story = Story::new(plan.settings.machines());
+    story.set_application(is_application);
+    let mut changes = outcome.logs.changes.iter().peekable();
+    for event in events {
+        story.add(event);
+        while let Some((_, member, change)) = changes.next_if(|(at, ..)| *at <= event.number) {
+            story.change_log(*member, change);
         }
-        let about = json!({
-            "origin": origin,
-            "plan": plan.to_string(),
-            "members": plan.settings.machines(),
-            "clients": plan.settings.clients,
-            "end": outcome.simulated,
-        });
-        let parts =
-            [about, verdict(plan, outcome), story.logs(), story.take_events(outcome.simulated)];
-        quorate_timeline::page(origin, parts)
     }
+    let about = json!({
+        "plan": plan.to_string(),
+        "members": plan.settings.machines(),
+        "clients": plan.settings.clients,
+        "end": outcome.simulated,
+    });
+    let mut parts = vec![about, story.logs(), story.take_events(outcome.simulated)];
+    parts.push(quorate_timeline::in_flight(&outcome.in_flight));
+    match Finding::of(plan, outcome, events).filter(|_| !is_application) {
+        Some(finding) => {
+            let lines = finding.history(HISTORY_EVENTS);
+            let mut history = Vec::from_iter(lines.iter().map(|line| line.event.number));
+            history.extend(finding.verdict_event.map(|event| event.number));
+            let subjects = Vec::from_iter(finding.subjects.iter().map(Subject::to_string));
+            parts.push(json!({ "history": history, "subjects": subjects }));
+            parts.push(describe(outcome, finding.explanation.as_ref(), &finding.subjects));
+        }
+        None => parts.push(describe(outcome, None, &[])),
+    }
+    quorate_timeline::page(origin, parts)
 }
 
 /// Returns the verdict of a run, its explanation and the clients' operations, as JSON.
 #[must_use]
 pub fn verdict(plan: &Plan, outcome: &Outcome) -> Value {
+    let explanation = outcome.explanation(plan);
+    let subjects = match (&explanation, &outcome.verdict) {
+        (Some(explanation), _) => &explanation.subjects[..],
+        (None, Err(violation)) => &violation.subjects,
+        (None, Ok(())) => &[],
+    };
+    describe(outcome, explanation.as_ref(), subjects)
+}
+
+fn describe(outcome: &Outcome, explanation: Option<&Explanation>, subjects: &[Subject]) -> Value {
+    let verdict = outcome.verdict.as_ref().err().map(|violation| {
+        let time = explanation.map(|it| it.until.0).or(violation.time);
+        quorate_timeline::verdict(violation.invariant.name(), &violation.what, time, subjects)
+    });
     json!({
-        "verdict": outcome.verdict.as_ref().err().map(|violation| describe(violation, plan)),
-        "explanation": outcome.explanation(plan).map(|explanation| with_names(&explanation.to_string(), plan)),
+        "verdict": verdict,
+        "explanation": explanation.map(Explanation::to_string),
         "ops": operations(outcome),
-    })
-}
-
-/// The events of a run in progress, for a page that is updated incrementally.
-#[derive(Debug)]
-pub struct Story(quorate_timeline::Story);
-
-impl Story {
-    /// Creates an empty event list for a run of `plan`.
-    #[must_use]
-    pub fn new(plan: &Plan) -> Self {
-        Self(quorate_timeline::Story::new(plan.settings.machines()))
-    }
-
-    /// Adds a line of the trace.
-    pub fn add(&mut self, line: &str) {
-        self.0.add(line);
-    }
-
-    /// Returns the events since the last call, and all role spans and faults up to `now`.
-    pub fn take_events(&mut self, now: Micros) -> Value {
-        self.0.take_events(now)
-    }
-}
-
-fn describe(violation: &Violation, plan: &Plan) -> Value {
-    json!({
-        "invariant": violation.invariant.name(),
-        "what": with_names(&violation.what, plan),
-        "time": violation.time,
-        "ops": numbers(&violation.what, "operation ").collect::<Vec<_>>(),
-        "members": numbers(&violation.what, "n").collect::<Vec<_>>(),
     })
 }
 

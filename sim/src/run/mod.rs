@@ -7,68 +7,26 @@ pub mod small_worlds;
 pub mod startup;
 pub mod world;
 
-use std::fmt;
-use std::str::FromStr;
-use std::thread;
-
 pub use self::outcome::Outcome;
 pub(crate) use self::outcome::Unused;
 use crate::base::bug::Bug;
+pub use crate::base::engine::Engine;
 use crate::base::panics;
 use crate::base::trace::Reader;
-use crate::base::violation::{Invariant, Violation};
+#[cfg(target_family = "wasm")]
+use crate::base::violation::Violation;
 use crate::base::watchdog;
 use crate::plan::Plan;
 #[cfg(not(target_family = "wasm"))]
 use crate::run::small_worlds::try_small_worlds;
 use crate::run::world::World;
+#[cfg(not(target_family = "wasm"))]
+pub use crate::run::world::inspection::Inspection;
+#[cfg(not(target_family = "wasm"))]
+use crate::run::world::inspection::Inspector;
 
-/// The scheduler that decides when each event runs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Engine {
-    /// A plain ordered event queue. This is the faster engine.
-    Raw,
-    /// The madsim runtime: a task per actor, on virtual time.
-    Madsim,
-}
-
-impl Engine {
-    /// All engines.
-    pub const ALL: [Self; 2] = [Self::Raw, Self::Madsim];
-
-    /// Returns its name on the command line.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Raw => "raw",
-            Self::Madsim => "madsim",
-        }
-    }
-
-    /// Whether this build includes the engine.
-    #[must_use]
-    pub const fn is_built(self) -> bool {
-        match self {
-            Self::Raw => true,
-            Self::Madsim => cfg!(madsim),
-        }
-    }
-}
-
-impl fmt::Display for Engine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for Engine {
-    type Err = String;
-
-    fn from_str(name: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|engine| engine.name() == name);
-        found.ok_or_else(|| format!("unknown engine {name}; expected raw or madsim"))
-    }
-}
+/// Receives each step of a small world, as a line of text.
+pub type Narrator = Box<dyn FnMut(&str) + Send>;
 
 /// Runs a plan to its end. A reader gets every event as it happens.
 ///
@@ -79,7 +37,7 @@ pub fn simulate(
     plan: Plan,
     engine: Engine,
     planted: Option<Bug>,
-    reader: Option<Reader>,
+    reader: Option<Box<dyn Reader>>,
 ) -> Outcome {
     let (seed, has_small_worlds) = (plan.settings.seed, has_small_worlds(&plan, planted));
     let mut outcome = simulate_cluster(plan, engine, planted, reader);
@@ -107,29 +65,50 @@ pub fn simulate_cluster(
     plan: Plan,
     engine: Engine,
     planted: Option<Bug>,
-    reader: Option<Reader>,
+    reader: Option<Box<dyn Reader>>,
 ) -> Outcome {
-    let seed = plan.settings.seed;
+    run_world(plan.settings.seed, engine, move || World::new(plan, planted, reader))
+}
+
+/// Runs a plan up to the step that has the event `number`, or else to its last step. With the
+/// `breakpoint` that an earlier inspection has found, a debugger can stop before that step.
+///
+/// # Panics
+/// If this build does not have the engine.
+#[cfg(not(target_family = "wasm"))]
+#[must_use]
+pub fn inspect(
+    plan: Plan,
+    planted: Option<Bug>,
+    reader: Box<dyn Reader>,
+    number: u64,
+    breakpoint: Option<u64>,
+) -> Inspection {
+    let (result, inspection) = std::sync::mpsc::channel();
+    let inspector = Inspector { event: number, breakpoint, result };
+    let _ = run_world(plan.settings.seed, plan.engine(), move || {
+        // The members start while the world is created.
+        inspector.before_step(0);
+        let mut world = World::new(plan, planted, Some(reader));
+        world.inspect(inspector);
+        world
+    });
+    inspection.recv().expect("the last step of a run has a verdict")
+}
+
+fn run_world(seed: u64, engine: Engine, new: impl FnOnce() -> World + Send + 'static) -> Outcome {
     assert!(engine.is_built(), "{}", engine::NO_MADSIM);
-    let body = move || {
-        let world = World::new(plan, planted, reader);
-        let mut outcome = match engine {
-            Engine::Raw => engine::raw::run(world),
-            Engine::Madsim => engine::mad::run(world, seed),
-        };
-        // Added after the trace is complete, so that its hash does not depend on line numbers.
-        if let Err(Violation { invariant: Invariant::Assertion, what, .. }) = &mut outcome.verdict {
-            *what = panics::with_location(what);
-        }
-        outcome
+    let body = move || match engine {
+        Engine::Raw => engine::raw::run(new()),
+        Engine::Madsim => engine::mad::run(new(), seed),
     };
     let result = match engine {
         // Staying on this thread reuses the memory of the previous run.
         Engine::Raw => panics::catch(body),
         // madsim has thread-local state, which must not leak into the next run.
-        Engine::Madsim => thread::spawn(watchdog::share_step_counter(|| panics::catch(body)))
-            .join()
-            .expect("the thread catches its panics"),
+        Engine::Madsim => {
+            watchdog::on_new_thread(|| panics::catch(body)).expect("the thread catches its panics")
+        }
     };
     // A panic of a member is a verdict, so this one is a bug in the simulator.
     result.unwrap_or_else(|panic| {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use quorate_checks::explain::Explanation;
 use quorate_checks::history::History;
+use quorate_timeline::InFlight;
 
 use crate::base::counters::Counters;
 use crate::base::time::Micros;
@@ -15,6 +16,23 @@ use crate::plan::Plan;
 use crate::run::world::LogHistory;
 
 impl Outcome {
+    /// The outcome of a run that the watchdog has stopped at a time. Nothing else is known of it.
+    #[must_use]
+    pub fn stuck(violation: Violation, simulated: Micros) -> Self {
+        Self {
+            verdict: Err(violation),
+            history: None,
+            counters: Counters::default(),
+            hash: 0,
+            length: 0,
+            simulated,
+            fields: Fields::default(),
+            unused: Unused::default(),
+            logs: LogHistory::default(),
+            in_flight: Vec::new(),
+        }
+    }
+
     /// Explains the violation, if what the clients saw shows it.
     #[must_use]
     pub fn explanation(&self, plan: &Plan) -> Option<Explanation> {
@@ -34,8 +52,8 @@ pub struct Outcome {
     pub counters: Counters,
     /// A hash of all events of the run.
     pub hash: u64,
-    /// How many events were recorded.
-    pub lines: u64,
+    /// The number of hashed events, which measures how long the run takes to read.
+    pub length: u64,
     /// How long the run was in virtual time.
     pub simulated: Micros,
     /// The API request fields that the run has set.
@@ -44,6 +62,9 @@ pub struct Outcome {
     pub(crate) unused: Unused,
     /// Empty unless the run had a reader.
     pub(crate) logs: LogHistory,
+    /// The messages in transit at the end. Empty unless the run had a reader.
+    #[cfg_attr(target_family = "wasm", allow(dead_code, reason = "the playground writes no page"))]
+    pub(crate) in_flight: Vec<InFlight>,
 }
 
 /// The lines of a plan that had no effect. Complete only if the run passed.

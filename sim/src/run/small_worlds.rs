@@ -15,12 +15,15 @@ use quorate_testkit::worlds::{self, World};
 
 use crate::base::bug::{Bug, bug_variable};
 use crate::base::shell::quote;
-use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::watchdog::Limits;
 use crate::base::{panics, watchdog};
 use crate::plan::Plan;
-use crate::run::has_small_worlds;
 use crate::run::startup::StartupPlan;
+use crate::run::{Narrator, has_small_worlds};
+
+/// A model world describes its setup in its first steps.
+const SCENARIO_STEPS: usize = 3;
 
 /// A simulation that is independent of the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +45,7 @@ pub struct WorldFailure {
     pub steps: Vec<String>,
     /// What the world observed: the verdict without its guarantee and commands.
     pub actual: String,
+    seed: u64,
 }
 
 /// Runs the model worlds of a seed, and its startup plan.
@@ -85,14 +89,14 @@ impl SmallWorld {
     ///
     /// # Errors
     /// A check of the world fails.
-    pub fn run(self, seed: u64, reader: Option<Reader>) -> Result<(), Violation> {
+    pub fn run(self, seed: u64, reader: Option<Narrator>) -> Result<(), Violation> {
         self.check(seed, reader).map_err(|actual| self.violation(seed, &actual))
     }
 
     /// Like [`Self::run`], but the error is only what the world observed.
-    fn check(self, seed: u64, mut reader: Option<Reader>) -> Result<(), String> {
+    fn check(self, seed: u64, mut reader: Option<Narrator>) -> Result<(), Violation> {
         match self {
-            Self::Model(world) => panics::catch(|| match reader {
+            Self::Model(world) => panics::catch_assertion(|| match reader {
                 Some(reader) => with_reader(reader, || (world.run)(seed)),
                 None => (world.run)(seed),
             }),
@@ -101,12 +105,13 @@ impl SmallWorld {
                 if let Some(reader) = &mut reader {
                     plan.to_string().lines().for_each(reader);
                 }
-                plan.run(reader).map_err(|violation| violation.what)
+                plan.run(reader)
             }
         }
     }
 
-    fn violation(self, seed: u64, actual: &str) -> Violation {
+    fn violation(self, seed: u64, observed: &Violation) -> Violation {
+        let (actual, backtrace) = (&observed.what, observed.backtrace.clone());
         let shrink = match self {
             Self::Model(_) => String::new(),
             Self::Startup => {
@@ -114,7 +119,7 @@ impl SmallWorld {
             }
         };
         let what = format!("{}: {}\n  violated: {actual}{shrink}", self.name(), self.guarantee());
-        Violation::new(Invariant::SmallWorlds, what)
+        Violation { backtrace, ..Violation::new(Invariant::SmallWorlds, what) }
     }
 }
 
@@ -132,20 +137,45 @@ impl WorldFailure {
         let (world, actual) = worlds.into_iter().find_map(|world| {
             let name = world.name();
             let bug = bug_variable(Bug::active());
-            let _guard = watchdog::watch(move |violation| {
+            let _guard = watchdog::watch(Limits::SEARCH, move |violation| {
                 let world = quote(name);
-                format!("{name}: {violation}\n  replay: make sim SEED={seed} WORLD={world}{bug}")
+                let stack = violation.backtrace;
+                format!(
+                    "{name}: {}\n{stack}  replay: make sim SEED={seed} WORLD={world}{bug}",
+                    violation.what
+                )
             });
             Some((world, world.check(seed, None).err()?))
         })?;
         let (sender, steps) = mpsc::channel();
         let replayed =
             world.check(seed, Some(Box::new(move |step| _ = sender.send(step.to_owned()))));
-        assert_eq!(replayed.as_ref(), Err(&actual), "the world is not deterministic");
+        assert_eq!(
+            replayed.map_err(|it| it.what),
+            Err(actual.what.clone()),
+            "the world is not deterministic"
+        );
         let mut steps: Vec<String> = steps.try_iter().collect();
         // Earlier runs of the world passed, and share no state with the last one.
         steps.drain(..steps.iter().rposition(|step| step.starts_with(NEW_RUN)).unwrap_or(0));
-        Some(Self { world, violation: world.violation(seed, &actual), steps, actual })
+        Some(Self {
+            world,
+            violation: world.violation(seed, &actual),
+            steps,
+            actual: actual.what,
+            seed,
+        })
+    }
+
+    /// Returns how many of the first steps describe the scenario.
+    pub(crate) fn scenario_steps(&self) -> usize {
+        match self.world {
+            SmallWorld::Startup => StartupPlan::draw(self.seed).to_string().lines().count(),
+            SmallWorld::Model(_) => {
+                let first = SCENARIO_STEPS.min(self.steps.len().div_ceil(2));
+                first + self.steps[first..].iter().take_while(|it| it.contains(" starts: ")).count()
+            }
+        }
     }
 
     /// An HTML page with the verdict, the `command` that reproduces it, and the steps.

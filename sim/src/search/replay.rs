@@ -11,11 +11,10 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
 use crate::base::bug::Bug;
-use crate::base::counters::{Counter, Counters};
+use crate::base::counters::Counter;
 use crate::base::violation::Violation;
-use crate::plan::{Broken, Expect, Plan};
-use crate::run::Outcome;
-use crate::run::{Engine, simulate};
+use crate::plan::{Broken, Plan};
+use crate::run::simulate;
 
 /// Why the replay of a stored plan failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,7 +53,7 @@ impl fmt::Display for ReplayError {
 /// # Errors
 /// The plan fails, or is stale.
 pub fn replay(plan: &Plan) -> Result<(), ReplayError> {
-    let outcome = simulate(plan.clone(), Engine::Raw, None, None);
+    let outcome = simulate(plan.clone(), plan.engine(), None, None);
     outcome.verdict.map_err(ReplayError::Fails)?;
     let missed: Vec<_> = plan.expect.missed(&outcome.counters).collect();
     if missed.is_empty() { Ok(()) } else { Err(ReplayError::MissesCounters(missed)) }
@@ -66,32 +65,11 @@ pub fn replay(plan: &Plan) -> Result<(), ReplayError> {
 /// The expected invariant is not violated.
 pub fn replay_planted(plan: &Plan) -> Result<Option<Bug>, ReplayError> {
     let Some(broken) = plan.expect.broken else { return Ok(None) };
-    let found = simulate(plan.clone(), Engine::Raw, Some(broken.bug), None).verdict.err();
+    let found = simulate(plan.clone(), plan.engine(), Some(broken.bug), None).verdict.err();
     if found.as_ref().is_some_and(|found| found.invariant == broken.invariant) {
         return Ok(Some(broken.bug));
     }
     Err(ReplayError::MissesBug(broken, found))
-}
-
-/// Returns the expectations to store with a failing plan: every counter that is nonzero only
-/// because of its faults, and its planted bug's violation. `outcome` is the result of its run.
-#[must_use]
-pub fn expectation(plan: &Plan, planted: Option<Bug>, outcome: &Outcome) -> Expect {
-    let broken = |bug| outcome.verdict.as_ref().err().map(|found| (bug, found.invariant));
-    let broken = planted.and_then(broken).map(|(bug, invariant)| Broken { bug, invariant });
-    let mut faultless = plan.clone();
-    faultless.faults.clear();
-    let without = match plan.faults.len() {
-        0 => Counters::default(),
-        _ => simulate(faultless, Engine::Raw, None, None).counters,
-    };
-    let with = match planted {
-        None => outcome.counters.clone(),
-        Some(_) => simulate(plan.clone(), Engine::Raw, None, None).counters,
-    };
-    let due = |what: &Counter| with.get(*what) > 0 && without.get(*what) == 0;
-    let at_least = Counter::ALL.iter().copied().filter(due).map(|what| (what, 1)).collect();
-    Expect { at_least, broken }
 }
 
 /// Returns the sorted paths of the plans in a directory, or none if the directory does not exist.

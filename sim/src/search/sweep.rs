@@ -18,8 +18,8 @@ use crate::base::bug::{Bug, bug_variable};
 use crate::base::counters::Counters;
 use crate::base::keyed_rng::mix;
 use crate::base::time::Micros;
-use crate::base::violation::Violation;
-use crate::base::watchdog;
+use crate::base::violation::{Invariant, Violation};
+use crate::base::watchdog::{self, Limits};
 use crate::plan::generator::Generated;
 use crate::plan::{Ignored, Plan};
 use crate::run::world::Fields;
@@ -74,16 +74,16 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Formats two lines: the violation, and the command that replays it.
-    #[must_use]
-    pub fn with_replay(&self) -> String {
-        let Self { seed, engine, violation, .. } = self;
-        let replay = format!("{} ENGINE={engine}{}", self.origin(), self.variables());
-        format!("seed {seed}, engine {engine}: {violation}\n  replay: make sim {replay}")
-    }
-
+    /// Returns the variables that select the run in `make sim` and `make shrink`. Those try the raw
+    /// engine first.
     fn variables(&self) -> String {
-        bug_variable(self.planted) + &self.ignored.variable()
+        let engine = if self.engine == Engine::Raw { "" } else { " ENGINE=madsim" };
+        format!(
+            "{}{engine}{}{}",
+            self.origin(),
+            bug_variable(self.planted),
+            self.ignored.variable()
+        )
     }
 
     /// Regenerates the plan that failed.
@@ -103,9 +103,14 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.with_replay())?;
+        let Self { seed, engine, violation, .. } = self;
+        writeln!(f, "seed {seed}, engine {engine}: {violation}")?;
+        if violation.invariant == Invariant::Termination {
+            violation.backtrace.fmt(f)?;
+        }
+        write!(f, "  replay: make sim {}", self.variables())?;
         if self.violation.is_shrinkable() {
-            write!(f, "\n  shrink: make shrink {}{}", self.origin(), self.variables())?;
+            write!(f, "\n  shrink: make shrink {}", self.variables())?;
         }
         Ok(())
     }
@@ -123,7 +128,9 @@ impl Sweep {
     pub fn run(&self, on_run: impl Fn() + Sync) -> Tally {
         self.run_each(&|seed| {
             let sweep = self.clone();
-            let guard = watchdog::watch(move |found| sweep.failure(seed, found).with_replay());
+            let guard = watchdog::watch(Limits::SEARCH, move |found| {
+                sweep.failure(seed, found).to_string()
+            });
             let mut plan = Generated::new(seed, self.planted).plan;
             plan.settings.ignore = self.ignored;
             let outcome = simulate(plan, self.engine, self.planted, None);
@@ -210,7 +217,6 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::violation::Invariant;
 
     #[test]
     fn a_sweep_offers_to_shrink_only_cluster_failures() {

@@ -21,6 +21,7 @@ use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Call, Caller, Request, Route};
 use quorate_core::types::{NodeId, RequestId};
 use quorate_core::watch::{CloseReason, StreamId};
+use quorate_timeline::Lane;
 
 use self::application::{Application, Output};
 use self::clients::{Clients, identity, range_streams};
@@ -28,6 +29,7 @@ use self::locks::LockCalls;
 use self::slow_reads::SlowReads;
 use crate::cluster::Cluster;
 use crate::cluster::checker::{Checker, ClientCall};
+use crate::cluster::compactor;
 use crate::cluster::hooks::{CallResult, Callers};
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
@@ -243,4 +245,20 @@ pub(crate) fn client_count(cluster: &Cluster) -> usize {
 /// The same, from the settings alone.
 pub(crate) fn client_count_of(settings: &Settings) -> usize {
     2 * settings.clients as usize + settings.machines()
+}
+
+/// Returns the name that the trace has for a session of the history.
+pub(crate) fn lane_of_session(settings: &Settings, session: u64) -> Lane {
+    if session >= compactor::FIRST_CLIENT_ID {
+        return Lane::Member((session - compactor::FIRST_CLIENT_ID) as usize);
+    }
+    if session >= locks::SESSION_BASE {
+        return Lane::Named("lock service", None);
+    }
+    let number = session / clients::driver::SESSIONS_PER_CLIENT;
+    match number.checked_sub(client_count_of(settings) as u64) {
+        None => Lane::Client(number as usize),
+        Some(other) if other < settings.lock_clients => locks::client_lane(other as usize),
+        Some(other) => locks::observer_lane((other - settings.lock_clients) as usize),
+    }
 }

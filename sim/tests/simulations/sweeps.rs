@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use quorate_seeds::selected_seeds;
 use quorate_sim::base::counters::Counter;
-use quorate_sim::report::summary::assert_all_held;
+use quorate_sim::report::replay::assert_all_held;
 use quorate_sim::run::Engine;
 use quorate_sim::run::engine::NO_MADSIM;
 use quorate_sim::search::sweep::{Sweep, Tally};

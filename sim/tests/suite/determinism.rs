@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use quorate_sim::plan::Plan;
-use quorate_sim::report::page::Recorder;
+use quorate_sim::report::recorder::Recorder;
 use quorate_sim::run::engine::NO_MADSIM;
 use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::sweep::Sweep;
@@ -61,8 +61,8 @@ fn recording_a_trace_does_not_change_the_run() {
         let silent = simulate(Plan::draw(3), engine, None, None);
         // The recorder that the HTML report uses.
         let recorder = Recorder::default();
-        let read = simulate(Plan::draw(3), engine, None, Some(recorder.reader(None)));
-        assert_eq!((silent.hash, silent.lines), (read.hash, read.lines), "{engine}");
+        let read = simulate(Plan::draw(3), engine, None, Some(recorder.reader()));
+        assert_eq!((silent.hash, silent.length), (read.hash, read.length), "{engine}");
     }
 }
 

@@ -6,6 +6,7 @@
 use std::sync::mpsc;
 
 use quorate_sim::run::{Engine, simulate};
+use quorate_timeline::Event;
 
 const PAUSES: &str = "pauses appends";
 const SLOW: &str = ": an fsync takes";
@@ -23,7 +24,7 @@ impl Trace {
     fn without_defaults(lines: &str) -> Self {
         let text = format!("quorate plan 4; client-failover off; {lines}").replace(';', "\n");
         let (sender, replay) = mpsc::channel();
-        let reader = Box::new(move |line: &str| sender.send(line.to_owned()).unwrap());
+        let reader = Box::new(move |event: Event| sender.send(event.to_string()).unwrap());
         let outcome = simulate(text.parse().unwrap(), Engine::Raw, None, Some(reader));
         assert_eq!(outcome.verdict, Ok(()), "{lines}");
         Self(replay.try_iter().collect())

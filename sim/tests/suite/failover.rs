@@ -4,6 +4,7 @@ use std::sync::mpsc;
 
 use quorate_sim::plan::Plan;
 use quorate_sim::run::{Engine, simulate};
+use quorate_timeline::{Event, Kind};
 
 const SETTINGS: &str = "duration 8s; latency 500us; jitter 1ms; scheduling-delay 50us; \
     wal-segment-bytes 65536; backend-batch-interval 50ms; backend-sync-interval 500ms; clients 1; \
@@ -18,9 +19,9 @@ fn pause(seed: u64, members: u64, fault: &str) -> Option<f64> {
     );
     let plan: Plan = text.replace(';', "\n").parse().unwrap();
     let (sender, elections) = mpsc::channel::<f64>();
-    let reader = Box::new(move |line: &str| {
-        if line.contains(" leads term ") {
-            sender.send(line.split_whitespace().next().unwrap().parse().unwrap()).unwrap();
+    let reader = Box::new(move |event: Event| {
+        if matches!(event.kind, Kind::Role { role: "leader", .. }) {
+            sender.send(event.time as f64 / 1e6).unwrap();
         }
     });
     assert_eq!(simulate(plan, Engine::Raw, None, Some(reader)).verdict, Ok(()), "seed {seed}");
@@ -57,7 +58,7 @@ fn one_rejected_link_causes_no_election() {
 fn trace(lines: &str) -> String {
     let plan: Plan = format!("quorate plan 4; {lines}").replace(';', "\n").parse().unwrap();
     let (sender, trace) = mpsc::channel();
-    let reader = Box::new(move |line: &str| sender.send(format!("{line}\n")).unwrap());
+    let reader = Box::new(move |event: Event| sender.send(format!("{event}\n")).unwrap());
     assert_eq!(simulate(plan, Engine::Raw, None, Some(reader)).verdict, Ok(()), "{lines}");
     trace.try_iter().collect()
 }

@@ -24,7 +24,7 @@ fn other_checks_cannot_be_ignored() {
     assert!(code == 2 && error.contains("commit-rule, leader-completeness"), "{error}");
     let unfenced = "../traces/seen/a_lock_without_fencing.plan";
     let (code, text, _) = simulator(&["run", "--quiet", "--plan", unfenced, "--ignore", BOTH]);
-    assert!(code == 1 && text.ends_with(&format!("IGNORE={BOTH} HTML=run.html\n")), "{text}");
+    assert!(code == 1 && text.contains(&format!(" IGNORE={BOTH} AT=")), "{text}");
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_replay_keeps_the_flag_that_lifts_a_line_of_the_plan() {
     let unfenced = unfenced.parse::<Plan>().unwrap().to_string();
     let plan = file("lifted.plan", format!("{unfenced}ignore commit-rule\n").as_bytes());
     let (code, text, _) = simulator(&["run", "--quiet", "--plan", &plan, "--ignore", "none"]);
-    assert!(code == 1 && text.ends_with("IGNORE=none HTML=run.html\n"), "{text}");
+    assert!(code == 1 && text.contains(" IGNORE=none AT="), "{text}");
 }
 
 #[test]

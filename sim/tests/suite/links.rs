@@ -1,5 +1,6 @@
 //! Per-link latency, and roles in partitions.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use quorate_sim::base::counters::Counter;
@@ -85,10 +86,11 @@ fn shrinking_removes_needless_latencies_and_links() {
     );
     let mut partitions = |plan: &Plan| {
         let outcome = simulate(plan.clone(), Engine::Raw, None, None);
-        (outcome.counters.get(Counter::Partitions) > 0).then_some(outcome)
+        (outcome.counters.get(Counter::Partitions) > 0).then(|| outcome.into())
     };
     let budget = Budget { runs: 200, time: Duration::MAX };
-    let (shrunk, _) = shrink_while(plan, budget, &mut partitions, &mut |_, _| {}).unwrap();
+    let mut proceed = |_, _: &Plan| ControlFlow::Continue(());
+    let (shrunk, _) = shrink_while(plan, budget, &mut partitions, &mut proceed).unwrap();
     let text = shrunk.plan.to_string();
     assert!(text.matches('>').count() == 1 && !text.contains("pre-vote"), "{text}");
 }

@@ -16,7 +16,7 @@ fn a_paused_holder_writes_unless_it_is_fenced() {
     assert_eq!(violation.invariant, Invariant::Fenced, "{violation}");
     let shown = outcome.explanation(&plan).expect("the clients saw it").to_string();
     assert!(shown.contains("a former lock holder's write succeeded"), "{shown}");
-    assert!(shown.contains("  (A) client") && shown.contains("  (B) client"), "{shown}");
+    assert!(shown.contains("(A) lock client 0") && shown.contains("(B) lock client 1"), "{shown}");
 
     let mut fenced = plan;
     fenced.settings.unfenced_writes = false;

@@ -11,6 +11,8 @@
 //! notation      percentages, fractions, and followers as targets
 //! effects       warnings of faults without effect; the manual's plans have none
 //! replay        a replay reproduces and locates a failure
+//! histories     causes of events, and the history of each kind of subject
+//! debugging     the choice of the engine, shrinking from the command line, `--at`, debuggers
 //! shrinking     failing plans are minimized
 //! explore       guided search
 //! exhaust       model checking of small clusters
@@ -27,6 +29,7 @@
 //! ```
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
+mod debugging;
 mod determinism;
 mod diagnosis;
 mod disks;
@@ -38,6 +41,7 @@ mod explore;
 mod failover;
 mod fuzz;
 mod guard;
+mod histories;
 mod ignored;
 mod layers;
 mod links;

@@ -1,7 +1,7 @@
 //! Percentages, fractional durations, and followers as targets.
 
 use quorate_sim::plan::Plan;
-use quorate_sim::report::page::Recorder;
+use quorate_sim::report::recorder::Recorder;
 use quorate_sim::run::{Engine, simulate};
 
 fn parse(lines: &str) -> Result<Plan, String> {
@@ -51,8 +51,8 @@ fn followers_are_counted_from_the_leader() {
     let lines = "duration 4s\nwal-segment-bytes 65536\n\
                  fault at 3s for 0.1s crash follower\nfault at 3.5s for 0.1s crash follower2";
     let (plan, recorder) = (parse(lines).unwrap(), Recorder::default());
-    assert_eq!(simulate(plan, Engine::Raw, None, Some(recorder.reader(None))).verdict, Ok(()));
-    let trace = recorder.take();
+    assert_eq!(simulate(plan, Engine::Raw, None, Some(recorder.reader())).verdict, Ok(()));
+    let trace = Vec::from_iter(recorder.take().events.iter().map(ToString::to_string));
     let leader = trace.iter().find(|line| line.contains(" leads term")).unwrap();
     let leader: u8 = leader.split_once(" n").unwrap().1[..1].parse().unwrap();
     for (time, nth) in [("3.000000", 1), ("3.500000", 2)] {

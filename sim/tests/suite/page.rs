@@ -5,21 +5,26 @@ use std::path::Path;
 
 use quorate_sim::base::violation::{Invariant, Violation};
 use quorate_sim::plan::Plan;
-use quorate_sim::report::page::Recorder;
+use quorate_sim::report;
+use quorate_sim::report::recorder::Recorder;
 use quorate_sim::run::{Engine, Outcome, simulate};
+use quorate_timeline::Subject;
 use serde_json::Value;
 
 const ORIGIN: &str = "make sim SEED=3 </script><b>";
 
 /// Renders the page for a seed, with a fabricated violation as its verdict.
-fn page(seed: u64, engine: Engine) -> (String, Outcome) {
+fn page(seed: u64, engine: Engine) -> (String, Outcome, usize) {
     let recorder = Recorder::default();
     let plan = Plan::draw(seed);
-    let mut outcome = simulate(plan.clone(), engine, None, Some(recorder.reader(None)));
+    let mut outcome = simulate(plan.clone(), engine, None, Some(recorder.reader()));
     let message = "operation 2 was invoked after operation 1 (put \"</script>\") had returned";
     let message = message.to_owned();
-    outcome.verdict = Err(Violation::new(Invariant::Linearizability, message));
-    (recorder.page(&plan, ORIGIN, &outcome), outcome)
+    let subjects = [Subject::Call(2), Subject::Call(1)];
+    let violation = Violation::new(Invariant::Linearizability, message).about(subjects);
+    outcome.verdict = Err(violation);
+    let events = recorder.take().events;
+    (report::page::page(&plan, ORIGIN, &outcome, &events), outcome, events.len())
 }
 
 fn story(page: &str) -> Value {
@@ -32,12 +37,12 @@ fn story(page: &str) -> Value {
 #[test]
 fn page_has_every_event_every_operation_and_the_verdict() {
     for engine in Engine::ALL {
-        let (page, outcome) = page(3, engine);
+        let (page, outcome, events) = page(3, engine);
         let story = story(&page);
         let length = |name: &str| story[name].as_array().map(Vec::len);
         let history = outcome.history.as_ref().expect("the record is well formed");
         assert_eq!(length("ops"), Some(history.operations().len()), "{engine}");
-        assert_eq!(length("events").map(|events| events as u64), Some(outcome.lines), "{engine}");
+        assert_eq!(length("events"), Some(events), "{engine}");
         assert_eq!(story["verdict"]["invariant"], "linearizability");
         assert_eq!(story["verdict"]["ops"], serde_json::json!([2, 1]));
         assert_eq!(story["plan"], Plan::draw(3).to_string());
@@ -46,7 +51,7 @@ fn page_has_every_event_every_operation_and_the_verdict() {
 
 #[test]
 fn page_roles_and_faults_match_the_run() {
-    let (page, outcome) = page(5, Engine::Raw);
+    let (page, outcome, _) = page(5, Engine::Raw);
     let story = story(&page);
     let spans = story["spans"].as_array().expect("a list");
     let leads = |span: &&Value| span[4] == "leader";
@@ -63,7 +68,7 @@ fn page_roles_and_faults_match_the_run() {
 
 #[test]
 fn page_is_self_contained_and_well_formed() {
-    let (page, _) = page(3, Engine::Raw);
+    let (page, ..) = page(3, Engine::Raw);
     for foreign in ["http:", "https:", " src=", " href=", "@import", "url(", "import("] {
         assert!(!page.contains(foreign), "{foreign}");
     }
@@ -94,6 +99,11 @@ fn stored_page_matches_its_regression_plan() {
     assert_eq!(essentials(&shown), essentials(&stored));
     let broken = stored.expect.broken.expect("it names a bug").invariant;
     assert_eq!(story["verdict"]["invariant"], broken.name());
+    let scripts = quorate_timeline::SCRIPTS.concat();
+    assert!(
+        page.contains(&scripts),
+        "the page is outdated; its title has the command that writes it"
+    );
 }
 
 /// Returns the names of all tags outside scripts, styles and comments.

@@ -1,11 +1,10 @@
 //! Parsing, printing and validation of plans.
 
-use std::sync::{Arc, Mutex};
-
 use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::Plan;
 use quorate_sim::plan::Trigger;
 use quorate_sim::plan::text::Parsed;
+use quorate_sim::report::recorder::Recorder;
 use quorate_sim::run::{Engine, simulate};
 
 fn parse(format: u32, lines: &str) -> Result<Parsed, String> {
@@ -148,13 +147,10 @@ fn remove_last_faults(end: u64) {
 
 /// Returns the trace lines before the given time.
 fn lines(plan: Plan, before: u64) -> Vec<String> {
-    let lines = Arc::new(Mutex::new(Vec::new()));
-    let sink = Arc::clone(&lines);
-    let reader = move |line: &str| sink.lock().expect("not poisoned").push(line.to_owned());
-    let _ = simulate(plan, Engine::Raw, None, Some(Box::new(reader)));
-    let lines = lines.lock().expect("not poisoned");
-    let end = format!("{:>4}.{:06}", before / 1_000_000, before % 1_000_000);
-    lines.iter().take_while(|line| **line < end).cloned().collect()
+    let recorder = Recorder::default();
+    let _ = simulate(plan, Engine::Raw, None, Some(recorder.reader()));
+    let events = recorder.take().events;
+    events.iter().take_while(|event| event.time < before).map(ToString::to_string).collect()
 }
 
 #[test]

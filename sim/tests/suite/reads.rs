@@ -6,6 +6,7 @@ use quorate_sim::base::counters::{Counter, Counters};
 use quorate_sim::base::keyed_rng::KeyedRng;
 use quorate_sim::plan::{Limit, Plan};
 use quorate_sim::run::{Engine, simulate};
+use quorate_timeline::Event;
 
 /// One member without a cache, whose client overwrites, reads and compacts three keys.
 fn plan(settings: &str) -> Plan {
@@ -39,7 +40,7 @@ fn run(plan: Plan) -> Counters {
 #[test]
 fn a_replay_names_the_keys_and_entries_of_evictions_loads_and_steps() {
     let (sender, lines) = mpsc::channel();
-    let reader = Box::new(move |line: &str| sender.send(line.to_owned()).unwrap());
+    let reader = Box::new(move |event: Event| sender.send(event.to_string()).unwrap());
     let traced = simulate(plan("seed 1"), Engine::Raw, None, Some(reader));
     assert_eq!(traced.hash, simulate(plan("seed 1"), Engine::Raw, None, None).hash);
     let lines: Vec<String> = lines.try_iter().collect();

@@ -3,15 +3,16 @@
 use std::process::Command;
 use std::sync::mpsc;
 
-use quorate_sim::base::trace::Reader;
-use quorate_sim::base::violation::{Invariant, Violation};
+use quorate_sim::base::violation::Invariant;
 use quorate_sim::plan::Plan;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
-use quorate_sim::run::{Engine, simulate};
+use quorate_sim::run::{Engine, Narrator, simulate};
 use quorate_testkit::narration::NEW_RUN;
 use quorate_testkit::worlds::{ALL, World};
+use quorate_timeline::Event;
 
-const FAILING_LINE: u32 = line!() + 2;
+const FAILING_LINE: u32 = line!() + 3;
+#[inline(never)]
 fn fail() {
     panic!("1 < 2");
 }
@@ -21,7 +22,7 @@ fn message() -> String {
 }
 
 /// Injects a failed assertion into a running simulation.
-fn failing_reader(mut lines: i32) -> Reader {
+fn failing_reader(mut lines: i32) -> Narrator {
     Box::new(move |_| {
         lines -= 1;
         if lines == 0 {
@@ -66,10 +67,14 @@ fn a_failure_has_only_the_steps_of_the_run_that_failed() {
 }
 
 #[test]
-fn a_failed_assertion_in_the_cluster_has_its_location() {
+fn a_failed_assertion_in_the_cluster_has_its_location_and_backtrace() {
     for engine in Engine::ALL {
-        let verdict = simulate(Plan::draw(3), engine, None, Some(failing_reader(50))).verdict;
-        assert_eq!(verdict, Err(Violation::new(Invariant::Assertion, message())));
+        let mut reader = failing_reader(100);
+        let reader = Box::new(move |event: Event| reader(&event.text));
+        let found = simulate(Plan::draw(3), engine, None, Some(reader)).verdict.unwrap_err();
+        assert_eq!((found.invariant, found.what), (Invariant::Assertion, message()));
+        let frames = found.backtrace.frames();
+        assert!(frames.iter().any(|frame| frame.function.ends_with("replay::fail")), "{frames:?}");
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 use quorate_testkit::worlds::World;
 
 /// This plan fails without a planted bug.
-const UNFENCED: &str = "../traces/seen/a_lock_without_fencing.plan";
+pub(crate) const UNFENCED: &str = "../traces/seen/a_lock_without_fencing.plan";
 
 /// Returns the exit code, the output and the warnings.
 pub(crate) fn simulator(args: &[&str]) -> (i32, String, String) {
@@ -30,10 +30,10 @@ fn a_failed_replay_ends_with_its_summary() {
     assert!(code == 1 && output.starts_with("quorate plan 4\n"));
     let summary = &output[output.find("=== Failure summary").unwrap()..];
     assert!(summary.lines().count() <= MAX_LINES, "{summary}");
-    for part in ["Guarantee: fencing", "Expected:", "token 5", "Faults:", "Last events of n1"] {
+    for part in ["Guarantee: fencing", "Expected:", "token 5", "lock client", "History of lease"] {
         assert!(summary.contains(part), "{part}: {summary}");
     }
-    assert!(summary.ends_with(&format!("make sim PLAN={UNFENCED} ENGINE=raw HTML=run.html\n")));
+    assert!(summary.contains(&format!("Next:      make sim PLAN={UNFENCED} AT=")), "{summary}");
 }
 
 #[test]
@@ -48,13 +48,11 @@ fn a_summary_keeps_both_sides_of_a_long_comparison_and_the_last_steps() {
 }
 
 #[test]
-fn commands_write_plans_that_fail_again() {
-    for command in [&["plan"][..], &["shrink", "--runs", "30"]] {
-        let (code, output, errors) = simulator(&[command, &["--plan", UNFENCED]].concat());
-        assert!(code == 0 && output.lines().any(|line| line == "quorate plan 4"), "{errors}");
-        let written = file("written.plan", output.as_bytes());
-        assert_eq!(simulator(&["run", "--quiet", "--plan", &written]).0, 1);
-    }
+fn a_printed_plan_fails_again() {
+    let (code, output, errors) = simulator(&["plan", "--plan", UNFENCED]);
+    assert!(code == 0 && output.lines().any(|line| line == "quorate plan 4"), "{errors}");
+    let written = file("written.plan", output.as_bytes());
+    assert_eq!(simulator(&["run", "--quiet", "--plan", &written]).0, 1);
 }
 
 #[test]
@@ -135,7 +133,7 @@ fn a_sweep_of_a_plan_saves_a_failed_seed_for_its_replay() {
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.code() == Some(1) && text.contains("Guarantee: fencing"), "{text}");
     let violation = text.lines().next().unwrap().split_once(": ").unwrap().1;
-    let saved = text.split_once("PLAN=").unwrap().1.split(' ').next().unwrap();
+    let saved = text.split_once("PLAN=").unwrap().1.split_whitespace().next().unwrap();
     let (code, replay, _) = simulator(&["run", "--plan", &format!("{directory}/{saved}")]);
     assert!(code == 1 && replay.contains(violation), "{replay}");
 }

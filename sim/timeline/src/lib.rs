@@ -1,37 +1,40 @@
-//! A run as an HTML page: lanes for members and clients, messages, terms, faults, calls, the
-//! verdict.
+//! The typed events of a run, and the HTML page that draws them: lanes for members and clients,
+//! messages, terms, faults, calls and the verdict.
 //!
 //! ```text
-//!   trace lines, verdict --> Story --> page data --> page.html + style + scripts --> one HTML file
+//!   events, verdict --> Story --> page data --> page.html + style + scripts --> one HTML file
 //!
 //!   faults     |    [isolate leader]
 //!   n1 #### term 2 leads ####\ down |~~ term 3 ~~      arrows: messages
 //!   n2 ~~~~~~~~~~~~~~~~~~~~~~~\~~~~~~### term 3 ###    bars: calls and their outcomes
 //!   c0    [put k1 ok r2]   [range k1 ?.....
 //! ```
-//! The page is built from the text of the trace. So it costs nothing unless requested, does not
-//! affect the run, and shows new kinds of messages and faults without a change here.
-//!
 //! Invariants:
 //! - A page is self-contained: it refers to no other file or URL.
 //! - No text from a run can close the script element that holds the data.
 //!
 //! In the browser, `data.js` reads the data, `layout.js` assigns colors and positions, `drawing.js`
-//! draws, `controls.js` handles the mouse and keyboard, and `logs.js` shows the members' logs.
+//! draws, `detail.js` describes the selected event, `controls.js` handles the mouse and keyboard,
+//! `logs.js` shows the members' logs, and `finished.js` opens the page of a finished run.
 //!
 //! Only Quorate's own crates use this one, so its items are hidden and may change.
 
-mod categories;
-mod lines;
+mod event;
+mod faults;
 mod logs;
-mod numbers;
-mod spans;
+mod roles;
+mod story;
+mod subject;
+
+use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 
-use self::lines::Events;
+pub use self::event::{CallOutcome, Category, DOWN, EntryStep, Event, Kind, Lane, STARTING};
+pub use self::faults::{Fault, Faults};
 pub use self::logs::{Change, Log, table};
-pub use self::numbers::numbers;
+pub use self::story::Story;
+pub use self::subject::Subject;
 
 /// A time in microseconds.
 type Micros = u64;
@@ -41,73 +44,55 @@ const PAGE: &str = include_str!("../web/page.html");
 /// The page's style sheet.
 pub const STYLE: &str = include_str!("../web/style.css");
 /// The scripts that the playground shares, in order of execution.
-pub const SCRIPTS: [&str; 4] = [
+pub const SCRIPTS: [&str; 5] = [
     include_str!("../web/data.js"),
     include_str!("../web/layout.js"),
     include_str!("../web/drawing.js"),
+    include_str!("../web/detail.js"),
     include_str!("../web/controls.js"),
 ];
+/// The scripts that follow them in the page of a finished run.
+const OWN_SCRIPTS: [&str; 2] = [include_str!("../web/logs.js"), include_str!("../web/finished.js")];
+/// Every page contains this.
+pub const SIGNATURE: &str = r#"<meta name="generator" content="quorate-timeline">"#;
 
-/// The events of a run. Lanes are numbered from 0, members first.
-#[derive(Debug)]
-pub struct Story {
-    events: Events,
-    members: usize,
-    reported: usize,
-    logs: Vec<Log>,
-    /// For `logs.js`: the number of earlier events, the lane, and a [`Change`].
-    changes: Vec<Value>,
+/// Messages that were still in transit when a run ended.
+#[derive(Clone, Debug)]
+pub struct InFlight {
+    /// The index of the sender.
+    pub from: usize,
+    /// The index of the recipient.
+    pub to: usize,
+    /// When they were sent.
+    pub sent: RangeInclusive<Micros>,
 }
 
-impl Story {
-    /// Starts an empty story of this many members.
-    #[must_use]
-    pub fn new(members: usize) -> Self {
-        let (logs, changes) = (vec![Log::default(); members], Vec::new());
-        Self { events: Events::default(), members, reported: 0, logs, changes }
-    }
+/// Returns the part of a page's data that tells such messages from lost ones.
+#[must_use]
+pub fn in_flight(all: &[InFlight]) -> Value {
+    let row = |it: &InFlight| json!([it.from, it.to, it.sent.start(), it.sent.end()]);
+    json!({ "inFlight": Vec::from_iter(all.iter().map(row)) })
+}
 
-    /// Gives the clients' lines a kind of their own, because they are an application under test.
-    pub fn set_application(&mut self, is_application: bool) {
-        self.events.has_application = is_application;
+/// Returns a violation as a page shows it. Without a `time`, it happened when the run ended.
+#[must_use]
+pub fn verdict(invariant: &str, what: &str, time: Option<Micros>, subjects: &[Subject]) -> Value {
+    let (mut calls, mut entries) = (Vec::new(), Vec::new());
+    for subject in subjects {
+        if let Subject::Call(number) = subject {
+            calls.push(*number);
+        } else if let Subject::Entry { index, .. } = subject {
+            entries.push(*index);
+        }
     }
-
-    /// Adds a line of the trace.
-    pub fn add(&mut self, line: &str) {
-        self.events.add(line, self.members);
-    }
-
-    /// Records a member's log as of the last line. Members are counted from 0.
-    pub fn set_log(&mut self, member: usize, log: &Log) {
-        self.change_log(member, &log.change_from(&self.logs[member]));
-    }
-
-    /// The same, for a caller that knows what has changed.
-    pub fn change_log(&mut self, member: usize, change: &Change) {
-        self.logs[member].apply(change);
-        let Change { first, log: Log { role, term, commit, base, entries } } = change;
-        let events = self.events.rows.len();
-        self.changes.push(json!([events, member, role, term, commit, base, first, entries]));
-    }
-
-    /// Returns the part of a page's data that shows the logs.
-    #[must_use]
-    pub fn logs(&self) -> Value {
-        json!({ "logs": self.changes })
-    }
-
-    /// Returns the events since the last call, and all role spans and faults up to `now`.
-    pub fn take_events(&mut self, now: Micros) -> Value {
-        let Events { kinds, rows, .. } = &self.events;
-        let update = json!({
-            "kinds": kinds,
-            "events": rows[self.reported..],
-            "spans": spans::spans(&self.events, self.members, now),
-            "faults": spans::faults(&self.events, now),
-        });
-        self.reported = rows.len();
-        update
-    }
+    json!({
+        "invariant": invariant,
+        "what": what,
+        "time": time,
+        "ops": calls,
+        "entries": entries,
+        "members": Vec::from_iter(subjects.iter().filter_map(Subject::member)),
+    })
 }
 
 /// Renders a page from JSON objects, whose fields it merges. `origin` tells how to reproduce the run.
@@ -118,11 +103,12 @@ pub fn page(origin: &str, parts: impl IntoIterator<Item = Value>) -> String {
     let data = Value::Object(fields.collect()).to_string().replace('<', "\\u003c");
     // The data come last, so that nothing is replaced inside of them.
     PAGE.replace("@STYLE@\n", STYLE)
-        .replace("@SCRIPT@\n", &(SCRIPTS.concat() + include_str!("../web/logs.js")))
+        .replace("@SCRIPT@\n", &(SCRIPTS.concat() + &OWN_SCRIPTS.concat()))
         .replace("@ORIGIN@", &escaped(origin))
         .replace("@STORY@", &data)
 }
 
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    // Without `@`, the text cannot contain a placeholder.
+    text.replace('&', "&amp;").replace('@', "&#64;").replace('<', "&lt;").replace('>', "&gt;")
 }

@@ -10,7 +10,7 @@ function drawOverview() {
     thumb.fillRect(x(from), 8, Math.max(x(to) - x(from), 1), 18);
   }
   thumb.fillStyle = ink.open;
-  for (const [, from, to] of story.faults) thumb.fillRect(x(from), 3, Math.max(x(to) - x(from), 2), 3);
+  for (const [, from, to] of story.faults.filter(fault => !fault[5].isSkipped)) thumb.fillRect(x(from), 3, Math.max(x(to) - x(from), 2), 3);
   for (const op of ops) {
     thumb.fillStyle = op.accused ? ink.bad : resultColour(op.result);
     thumb.fillRect(x(op.begin), op.accused ? 8 : 28, op.accused ? 2 : 1.5, op.accused ? 23 : 4);
@@ -31,6 +31,7 @@ const spacer = list.appendChild(document.createElement("div"));
 let rows = [];
 function drawList() {
   spacer.style.height = `${shown.length * ROW}px`;
+  spacer.textContent = !shown.length && hiddenMatches.length ? $("count").textContent : "";
   const first = Math.max(Math.floor(list.scrollTop / ROW) - 5, 0);
   const last = Math.min(first + Math.ceil(list.clientHeight / ROW) + 10, shown.length);
   rows.forEach(row => row.remove());
@@ -42,7 +43,7 @@ function drawList() {
     row.classList.toggle("away", event.at < view.from || event.at > view.to);
     row.style.top = `${(first + offset) * ROW}px`;
     const time = row.appendChild(document.createElement("span"));
-    time.textContent = `${seconds(event.at).padStart(10)} ${nameOf(event).padEnd(3)} `;
+    time.textContent = stampOf(event);
     row.append(event.text);
     row.title = event.text;
     row.onclick = () => select(event);
@@ -53,6 +54,7 @@ function drawList() {
 
 /// Scrolls the list to a row, unless it is visible already.
 function reveal(row) {
+  spacer.style.height = `${shown.length * ROW}px`;
   const top = row * ROW;
   if (top < list.scrollTop || top > list.scrollTop + list.clientHeight - 2 * ROW) {
     list.scrollTop = top - list.clientHeight / 3;
@@ -68,50 +70,24 @@ function select(event, centre = true) {
     const half = (view.to - view.from) / 2;
     show(event.at - half, event.at + half);
   }
-  if (shown[event.row] === event) reveal(event.row);
+  if (isShown(event)) reveal(event.row);
+  if (centre) revealLane(laneOf.get(event.lane));
   describe(event);
   redraw();
 }
 
 function step(by) {
-  const here = selected && shown[selected.row] === selected ? selected.row + by
+  const here = isShown(selected) ? selected.row + by
     : by > 0 ? firstAfter(selected?.at ?? view.from) : firstAfter(selected?.at ?? view.to) - 1;
   const event = shown[Math.min(Math.max(here, 0), shown.length - 1)];
   if (event) select(event);
 }
 
-/// Lets the playground add to the description of the selected event.
-let onDescribe = () => {};
-
-function describe(event) {
-  const detail = $("detail");
-  detail.textContent = "";
-  detail.classList.toggle("tall", !event && Boolean(story.explanation));
-  const add = (tag, text) => detail.appendChild(Object.assign(document.createElement(tag), { textContent: text }));
-  if (!event) {
-    if (story.explanation) add("pre", story.explanation).className = "columns";
-    add("div", say("Drag to pan, scroll to zoom, click an event for details. "
-      + "Heartbeats and disk operations are hidden by default. "
-      + "Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc."));
-    const plan = detail.appendChild(document.createElement("details"));
-    plan.append(Object.assign(document.createElement("summary"), { textContent: say("the plan of this run") }),
-      Object.assign(document.createElement("pre"), { textContent: story.plan }));
-    return onDescribe(null);
-  }
-  add("pre", lineOf(event));
-  if (event.from) add("pre", `${lineOf(event.from)}   (${event.at - event.from.at} us before)`);
-  for (const arrival of event.arrivals) add("pre", `${lineOf(arrival)}   (${arrival.at - event.at} us later)`);
-  if (event.text.startsWith("send") && !event.arrivals.length) add("pre", "            it never arrived");
-  if (event.op) add("pre", describeOp(event.op));
-  onDescribe(event);
-}
-
-const describeOp = op => `#${op.number} ${op.asked} → ${resultOf(op)}\n`
-  + `${seconds(op.begin)} .. ${op.end === null ? "" : seconds(op.end)} `
-  + (op.record ? JSON.stringify({ request: op.record.request, outcome: op.record.outcome }) : "");
-
-/// The event or operation under the pointer.
+/// The event or operation under the pointer. A fault's bar stands for the event with which it begins.
 function at(x, y) {
+  const isAbove = box => x >= box.left - 2 && x <= box.right + 2 && y >= box.y && y < box.y + FAULT;
+  const fault = story.faults.findLast(fault => isAbove(faultBox(fault)));
+  if (fault) return eventOf.get(fault[5].event) ?? null;
   const near = shown.slice(firstAfter(Math.min(timeOf(x - 8), timeOf(x) - slowest)), firstAfter(timeOf(x + 8)) + 1);
   let best = null, bestDistance = 7;
   for (const event of near) {
@@ -134,7 +110,7 @@ function distanceTo({ x: ax, y: ay, toX, toY }, x, y) {
   return Math.hypot(ax + part * dx - x, ay + part * dy - y);
 }
 
-const asEvent = thing => thing?.number ? events.find(event => event.op === thing) : thing;
+const asEvent = thing => thing?.isOp ? events.find(event => event.op === thing) : thing;
 
 // ---- Mouse and keys -------------------------------------------------------------------------------
 
@@ -158,7 +134,7 @@ picture.onpointermove = move => {
   const tip = $("tip");
   tip.style.display = found ? "block" : "none";
   if (!found) return;
-  tip.textContent = found.number ? describeOp(found).split("\n")[0] : lineOf(found).trim();
+  tip.textContent = found.isOp ? describeOp(found).split("\n")[0] : lineOf(found).trim();
   tip.style.left = `${Math.min(move.clientX + 12, innerWidth - tip.offsetWidth - 8)}px`;
   tip.style.top = `${move.clientY + 16}px`;
 };
@@ -213,7 +189,13 @@ $("in").onclick = () => zoom(.5);
 $("out").onclick = () => zoom(2);
 $("all").onclick = showAll;
 $("show-verdict").onclick = showVerdict;
-$("search").oninput = filter;
+$("search").oninput = () => { showsHistory = false; filter(); };
+$("search").onkeydown = press => {
+  if (press.key !== "Enter") return;
+  if (hiddenMatches.length) unhide(hiddenMatches);
+  step(press.shiftKey ? -1 : 1);
+};
+$("scroll").onscroll = redraw;
 list.onscroll = drawList;
 addEventListener("resize", redraw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { readColours(); chips(); redraw(); });
@@ -229,7 +211,11 @@ function chips() {
     box.querySelectorAll("button").forEach(button => button.remove());
     for (const thing of things) {
       const button = box.appendChild(document.createElement("button"));
-      const press = () => { chips(); filter(); };
+      const press = () => {
+        showsHistory = false;
+        box.querySelectorAll("button").forEach((other, at) => other.setAttribute("aria-pressed", things[at].shown));
+        filter();
+      };
       button.setAttribute("aria-pressed", thing.shown);
       button.title = say("Click to show or hide. Double-click to show only this, or all.");
       if (thing.message) button.appendChild(document.createElement("i")).style.background = kindColour(thing);
@@ -258,36 +244,4 @@ function tellVerdict(words) {
   line.append(Object.assign(document.createElement("b"), { textContent: name }), `: ${warning ?? story.verdict?.what ?? words}`);
 }
 
-/// The page of a failed application opens on this many calls.
-const LAST_CALLS = 40;
-/// That of a real program opens on this many microseconds before and after its first clue.
-const AROUND_CLUE = 2e6;
-
-/// Shows a run that is over.
-function showFinished() {
-  forget();
-  takeKinds(story.kinds);
-  takeEvents(story.events);
-  takeRecords(story.ops);
-  takeVerdict(story.verdict);
-  tellVerdict(`${ops.length} operations, ${events.length} events`);
-  const isApplication = kinds.some(kind => kind.name === "Application");
-  if (isApplication) kinds.forEach(kind => kind.shown = /^(Application|Output|Faults|Checks)$/.test(kind.name));
-  chips();
-  filter();
-  drawList(); // The list can scroll to the failure only once it has its height.
-  showVerdict();
-  const clue = events.find(isClue);
-  if (clue) {
-    show(clue.at - AROUND_CLUE, clue.at + AROUND_CLUE);
-    return select(clue, false);
-  }
-  if (isApplication && ops.length) {
-    const from = (ops.at(-LAST_CALLS) ?? ops[0]).begin, margin = (verdictSpan.to - from) / 20;
-    show(from - margin, verdictSpan.to + margin);
-  }
-  describe(null);
-}
-
 readColours();
-if (story.events.length) showFinished();

@@ -8,11 +8,11 @@ const $ = id => document.getElementById(id);
 /// The playground speaks other languages as well.
 let say = words => words;
 
-/// Events as objects: place, at, lane (-1: outside), kind, text, from (the send of an arrival),
-/// arrivals (of a send), op.
-const events = [];
+/// Events as objects: place, number, at, lane (-1: outside), kind, text, cause, to (the lane of a send's
+/// recipient), from (the send of an arrival), arrivals (of a send), op.
+const events = [], eventOf = new Map();
 const kinds = [], lanes = [], laneOf = new Map();
-/// Operations as objects. Lines tell their lane, begin and end, the history what they were about.
+/// Operations as objects. Events tell their lane, begin and end, the history what they were about.
 const ops = [], opOf = new Map(), lastOp = new Map();
 /// The longest time that a message was in flight: arrows may begin so long before the view.
 let slowest = 0;
@@ -23,16 +23,16 @@ let verdictSpan = null;
 /// Forgets everything, because another run begins.
 function forget() {
   for (const list of [events, kinds, lanes, ops]) list.length = 0;
-  for (const map of [laneOf, opOf, lastOp]) map.clear();
+  for (const map of [eventOf, laneOf, opOf, lastOp]) map.clear();
   [slowest, accused, verdictSpan, selected, hovered] = [0, [], null, null, null];
   for (let member = 0; member < story.members; member++) laneFor(member);
 }
 
-function laneFor(id) {
+function laneFor(id, name) {
   if (id < 0 || laneOf.has(id)) return;
   const member = id < story.members;
   const lane = { id, member, shown: true, y: 0, h: 0, from: Infinity, to: 0,
-    name: member ? `n${id + 1}` : `c${id - story.members}` };
+    isNamed: Boolean(name), name: name ?? (member ? `n${id + 1}` : `c${id - story.members}`) };
   laneOf.set(id, lane);
   lanes.push(lane);
   if (lanes.at(-2)?.id > id) lanes.sort((one, other) => one.id - other.id);
@@ -44,47 +44,48 @@ function takeKinds(named) {
   }
 }
 
-/// Takes in new events, each as time, lane (or null), kind, and text, or the number of the send that arrives.
+/// Takes in new events. A lane is null, a number, or a number and a name. The details depend on the kind.
 function takeEvents(rows) {
-  for (const [at, lane, kind, said] of rows) {
-    const event = { place: events.length, at, lane: lane ?? -1, kind, text: said, from: null, arrivals: [], op: null };
-    if (typeof said === "number") {
-      event.from = events[said];
+  for (const [at, where, kind, text, number, cause, details] of rows) {
+    const [lane, name] = [where ?? -1].flat();
+    const event = { place: events.length, number, at, lane, kind, text, cause: eventOf.get(cause) ?? null,
+      from: null, arrivals: [], op: null, ...details };
+    if (kinds[kind].message && !isSend(event) && event.cause) {
+      event.from = event.cause;
       event.from.arrivals.push(event);
-      event.text = event.from.text.replace(/^send/, "receive");
       slowest = Math.max(slowest, at - event.from.at);
     }
     events.push(event);
+    eventOf.set(number, event);
     kinds[kind].count++;
-    laneFor(event.lane);
+    laneFor(lane, name);
     const own = laneOf.get(event.lane);
     if (own) [own.from, own.to] = [Math.min(own.from, at), at];
     takeOp(event);
   }
 }
 
-/// A client's line begins or ends an operation: "asks n2 #7 put k1", "#7 ok at revision 3".
+const isSend = event => event.to !== undefined;
+
+/// A client's event may begin or end an operation.
 function takeOp(event) {
-  if (event.lane < story.members) return;
-  const asks = /^asks n(\d+) #(\d+) (.*)/.exec(event.text);
-  const ends = /^#(\d+) (.*)/.exec(event.text);
-  if (asks) {
-    const op = opFor(Number(asks[2]), event.at);
-    Object.assign(op, { lane: event.lane, member: asks[1] - 1, asked: asks[3] });
+  if (event.call !== undefined) {
+    const op = opFor(event.call, event.at);
+    Object.assign(op, { lane: event.lane, member: event.member ?? -1, asked: event.request });
     const last = lastOp.get(event.lane);
     if (last) last.next = op;
     lastOp.set(event.lane, op);
     event.op = op;
-  } else if (ends && opOf.has(Number(ends[1]))) {
-    event.op = opOf.get(Number(ends[1]));
-    Object.assign(event.op, { end: event.at, told: ends[2] });
-    event.op.result ??= /^(refused|unknown)/.exec(ends[2])?.[0] ?? "ok";
+  } else if (opOf.has(event.returns)) {
+    event.op = opOf.get(event.returns);
+    Object.assign(event.op, { end: event.at, told: event.result });
+    event.op.result ??= event.outcome;
   }
 }
 
 function opFor(number, begin) {
   if (!opOf.has(number)) {
-    const op = { number, record: null, lane: null, member: -1, begin, end: null, result: null, asked: "", told: "",
+    const op = { isOp: true, number, record: null, lane: null, member: -1, begin, end: null, result: null, asked: "", told: "",
       accused: false, next: null };
     opOf.set(number, op);
     ops.push(op);
@@ -106,9 +107,8 @@ function takeVerdict(verdict) {
   story.verdict = verdict;
   accused = verdict ? verdict.ops.map(number => opOf.get(number)).filter(Boolean) : [];
   accused.forEach(op => op.accused = true);
-  verdictSpan = !verdict ? null : accused.length
-    ? { from: Math.min(...accused.map(op => op.begin)), to: Math.max(...accused.map(op => op.end ?? op.begin)) }
-    : { from: verdict.time ?? story.end, to: verdict.time ?? story.end };
+  const to = verdict?.time ?? story.end;
+  verdictSpan = verdict && { from: Math.min(to, ...accused.map(op => op.begin)), to };
 }
 
 /// A pair as key=value, values without their padding.
@@ -130,10 +130,9 @@ function resultOf(op) {
 
 const seconds = micros => (micros / 1e6).toFixed(6);
 const nameOf = event => event.lane < 0 ? "" : laneOf.get(event.lane).name;
-const lineOf = event => `${seconds(event.at).padStart(11)} ${nameOf(event).padEnd(3)} ${event.text}`;
-/// The line at which the page of a real program opens.
-const isClue = event => event.lane < 0 && /^(finding|first failed call): /.test(event.text);
-const isBad = event => event.text.startsWith("violation of") || isClue(event) || (event.op?.accused ?? false);
+const stampOf = event => `${String(event.number).padStart(5)} ${seconds(event.at).padStart(10)} ${nameOf(event).padEnd(3)} `;
+const lineOf = event => stampOf(event) + event.text;
+const isBad = event => Boolean(event.isViolation || event.isClue || event.op?.accused);
 
 // ---- What is shown --------------------------------------------------------------------------------
 
@@ -141,22 +140,43 @@ let shown = [];          // events that pass the filters, by time
 let selected = null;     // an event
 let hovered = null;      // an event or an operation
 
+/// Whether only the history of the violation's subjects is shown.
+let showsHistory = false;
+/// The events that match the search, but that a filter hides.
+let hiddenMatches = [];
+
 function filter() {
   sift();
-  if (selected && shown[selected.row] === selected) reveal(selected.row);
-  else reveal(firstAfter(Math.max(view.from, 0)));
+  reveal(isShown(selected) ? selected.row : firstAfter(selected?.at ?? Math.max(view.from, 0)));
   layout();
   redraw();
 }
 
+const isShown = event => Boolean(event) && shown[event.row] === event;
+
 function sift() {
   const words = $("search").value.toLowerCase().split(" ").filter(Boolean);
-  const passes = event => kinds[event.kind].shown
-    && (event.lane < 0 || laneOf.get(event.lane).shown)
-    && words.every(word => `${nameOf(event)} ${event.text}`.toLowerCase().includes(word));
-  shown = events.filter(passes);
+  const matches = event => words.every(word => `${event.number} ${nameOf(event)} ${event.text}`.toLowerCase().includes(word));
+  const passes = event => showsHistory ? event.isInHistory
+    : kinds[event.kind].shown && (event.lane < 0 || laneOf.get(event.lane).shown);
+  const found = words.length ? events.filter(matches) : events;
+  shown = found.filter(passes);
   shown.forEach((event, row) => event.row = row);
-  $("count").textContent = `${shown.length} / ${events.length}`;
+  hiddenMatches = words.length ? found.filter(event => !passes(event)) : [];
+  const hint = hiddenMatches.length ? `; ${hiddenMatches.length} ${say("more are hidden, and Enter shows them")}` : "";
+  $("count").textContent = `${shown.length} / ${events.length}${hint}`;
+  $("history")?.setAttribute("aria-pressed", showsHistory);
+}
+
+/// Turns on the filters that hide some events.
+function unhide(hidden) {
+  showsHistory = false;
+  for (const event of hidden) {
+    kinds[event.kind].shown = true;
+    if (event.lane >= 0) laneOf.get(event.lane).shown = true;
+  }
+  chips();
+  filter();
 }
 
 /// The first shown event at or after a time.

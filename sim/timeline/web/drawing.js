@@ -89,23 +89,27 @@ function hatch(x, y, width, height, colour) {
 /// A bar at the top for each fault, and a stripe along the lanes that it hits.
 function drawFaults() {
   for (const fault of story.faults) {
-    const [id, from, to, what, hits] = fault;
-    const [left, right] = [Math.max(xOf(from), GUTTER), Math.min(Math.max(xOf(to), xOf(from) + 3), size.width)];
+    const [, , , , hits, { text, isSkipped }] = fault;
+    const { left, right, y } = faultBox(fault);
     if (right <= GUTTER || left >= size.width) continue;
-    const y = AXIS + fault.row * FAULT;
-    pen.fillStyle = ink.open; pen.globalAlpha = .28;
-    pen.fillRect(left, y + 1, right - left, FAULT - 2);
+    pen.fillStyle = isSkipped ? ink.faint : ink.open; pen.globalAlpha = .28;
+    if (!isSkipped) pen.fillRect(left, y + 1, right - left, FAULT - 2);
     pen.globalAlpha = 1;
     pen.fillRect(left, y + 1, 2, FAULT - 2);
-    const text = hits.length ? `${what}: n${hits.join(" n")}` : what;
-    pen.fillStyle = ink.ink;
+    pen.fillStyle = isSkipped ? ink.faint : ink.ink;
     pen.fillText(shortened(text, roomAfter(fault, left) - 10), left + 5, y + FAULT / 2 + .5);
-    for (const lane of hits.map(hit => laneOf.get(hit - 1)).filter(lane => lane?.shown)) {
+    for (const lane of hits.map(hit => laneOf.get(hit)).filter(lane => lane?.shown)) {
       pen.fillStyle = ink.open; pen.globalAlpha = .8;
       pen.fillRect(left, lane.y + lane.h - 3, right - left, 3);
       pen.globalAlpha = 1;
     }
   }
+}
+
+function faultBox(fault) {
+  const [, from, to] = fault;
+  const right = Math.min(Math.max(xOf(to), xOf(from) + 3), size.width);
+  return { left: Math.max(xOf(from), GUTTER), right, y: AXIS + fault.row * FAULT };
 }
 
 /// How much room there is for the text of a fault: up to the next one in its row.
@@ -132,9 +136,6 @@ function drawLaneLines() {
   pen.stroke();
 }
 
-/// The lane that a send goes to.
-const towards = event => laneOf.get(Number(/^send \S+ -> n?(\d+)/.exec(event.text)?.[1]) - 1);
-
 /// The arrow of a message: from send to arrival, or a short one for a send that never arrived.
 function arrow(event) {
   const from = laneOf.get((event.from ?? event).lane);
@@ -144,8 +145,8 @@ function arrow(event) {
     const to = laneOf.get(event.lane);
     return to.shown ? { x, y, toX: xOf(event.at), toY: middle(to), lost: false } : null;
   }
-  const to = event.arrivals.length ? null : towards(event);
-  return to ? { x, y, toX: x + 5, toY: y + Math.sign(to.id - from.id) * 20, lost: true } : null;
+  const to = event.arrivals.length ? null : laneOf.get(event.to);
+  return to ? { x, y, toX: x + 5, toY: y + Math.sign(to.id - from.id) * 20, lost: !isInFlightAtEnd(event) } : null;
 }
 
 function drawMessages(inView) {
@@ -251,16 +252,16 @@ function drawDots(inView) {
 }
 
 /// Labels of events of members, where there is room. File operations come last.
-const FILES = /^(create|write|sync|sync-dir|rename|remove)\b/;
 function drawLabels(inView) {
   if (inView.length > 160) return;
   const ends = new Map();
-  const rank = event => event === selected ? 0 : FILES.test(event.text) ? 2 : 1;
+  const rank = event => event === selected ? 0 : kinds[event.kind].name === "Disk" ? 2 : 1;
   for (const event of [...inView].sort((one, other) => rank(one) - rank(other))) {
     const lane = laneOf.get(event.lane);
     const x = xOf(event.at);
     if (!lane?.shown || !lane.member || x < GUTTER || x > size.width) continue;
-    const text = event.text.replace(/^(send|receive) \S+ -> (\S+) @(\d+) /, (_, verb, to) => verb === "send" ? `to n${to}: ` : "got ");
+    const text = !kinds[event.kind].message ? event.text
+      : isSend(event) ? `${kinds[event.kind].name} to n${event.to + 1}` : `got ${kinds[event.kind].name}`;
     const short = text.length > 46 ? `${text.slice(0, 45)}…` : text;
     const [left, right] = [x + 5, x + 11 + pen.measureText(short).width];
     for (const row of placesOfWords()) {
@@ -279,16 +280,23 @@ function drawVerdict() {
   pen.strokeStyle = ink.bad; pen.lineWidth = 1.5; pen.setLineDash([6, 4]);
   pen.beginPath(); pen.moveTo(x, AXIS); pen.lineTo(x, size.height); pen.stroke();
   pen.setLineDash([]);
-  const members = accused.length ? [] : story.verdict.members;
-  for (const lane of members.map(member => laneOf.get(member - 1)).filter(lane => lane?.shown)) {
+  for (const lane of story.verdict.members.map(member => laneOf.get(member)).filter(lane => lane?.shown)) {
     pen.lineWidth = 2.5;
     pen.beginPath(); pen.arc(x, middle(lane), 7, 0, 7); pen.stroke();
   }
 }
 
 function drawSelection() {
+  pen.strokeStyle = ink.accent; pen.lineWidth = 2;
+  for (const cause of causesOf(selected)) {
+    const lane = laneOf.get(cause.lane);
+    pen.beginPath();
+    strokeArrow(cause.from && arrow(cause), true);
+    if (lane?.shown) pen.rect(xOf(cause.at) - 3, middle(lane) - 3, 6, 6);
+    pen.stroke();
+  }
   for (const [event, width] of [[hovered, 2], [selected, 3]]) {
-    if (!event || event.number) continue;
+    if (!event || event.isOp) continue;
     pen.strokeStyle = ink.accent; pen.lineWidth = width;
     const ways = event.from ? [event] : event.arrivals.length ? event.arrivals : [event];
     pen.beginPath();
@@ -304,22 +312,10 @@ function drawSelection() {
   }
 }
 
-/// The axis above and the names at the left, over everything else.
+/// The names at the left and the axis above, over everything else.
 function drawFrame() {
   pen.fillStyle = ink.paper;
-  pen.fillRect(0, 0, size.width, AXIS);
   pen.fillRect(0, 0, GUTTER, size.height);
-  const steps = [1, 2, 5].flatMap(digit => [...Array(8).keys()].map(power => digit * 10 ** power)).sort((a, b) => a - b);
-  const step = steps.find(step => (size.width - GUTTER) * step / (view.to - view.from) > 95) ?? 1e8;
-  pen.strokeStyle = ink.line; pen.lineWidth = 1;
-  for (let at = Math.ceil(Math.max(view.from, 0) / step) * step; at < view.to; at += step) {
-    const x = Math.round(xOf(at)) + .5;
-    pen.beginPath(); pen.moveTo(x, AXIS - 5); pen.lineTo(x, AXIS); pen.stroke();
-    const text = step >= 1e6 ? `${at / 1e6} s` : step >= 1000 ? `${at / 1000} ms` : `${(at / 1000).toFixed(3)} ms`;
-    pen.fillStyle = ink.faint;
-    if (x + pen.measureText(text).width + 5 < size.width) pen.fillText(text, x + 3, AXIS - 12);
-  }
-  if (verdictSpan) drawFlag();
   pen.fillStyle = ink.faint;
   if (faultRows) pen.fillText("faults", 5, AXIS + FAULT / 2);
   // A shared row has the name of its first lane in view.
@@ -327,9 +323,31 @@ function drawFrame() {
   for (const lane of lanes.filter(lane => lane.shown && isNamed(lane))) {
     pen.font = lane.member ? "bold 13px system-ui, sans-serif" : PLAIN;
     // Clients after those of the plan only ask after the faults.
-    pen.fillStyle = lane.id < story.members + story.clients ? ink.ink : ink.faint;
+    pen.fillStyle = lane.isNamed || lane.id < story.members + story.clients ? ink.ink : ink.faint;
     pen.fillText(sharesRow(lane) ? `${lane.name}…` : lane.name, 5, lane.y + lane.h / 2);
   }
+  // The axis stays at the top while the lanes scroll.
+  pen.save();
+  pen.translate(0, $("scroll").scrollTop);
+  drawAxis();
+  pen.restore();
+}
+
+function drawAxis() {
+  pen.font = PLAIN;
+  pen.fillStyle = ink.paper;
+  pen.fillRect(0, 0, size.width, AXIS);
+  const steps = [1, 2, 5].flatMap(digit => [...Array(8).keys()].map(power => digit * 10 ** power)).sort((a, b) => a - b);
+  const step = steps.find(step => (size.width - GUTTER) * step / (view.to - view.from) > 95) ?? (view.to - view.from) / 4;
+  pen.strokeStyle = ink.line; pen.lineWidth = 1;
+  for (let at = Math.ceil(Math.max(view.from, 0) / step) * step; at < view.to; at += step) {
+    const x = Math.round(xOf(at)) + .5;
+    pen.beginPath(); pen.moveTo(x, AXIS - 5); pen.lineTo(x, AXIS); pen.stroke();
+    const text = step >= 1e6 ? `${Math.round(at / 1e6)} s` : step >= 1000 ? `${at / 1000} ms` : `${(at / 1000).toFixed(3)} ms`;
+    pen.fillStyle = ink.faint;
+    if (x + pen.measureText(text).width + 5 < size.width) pen.fillText(text, x + 3, AXIS - 12);
+  }
+  if (verdictSpan) drawFlag();
 }
 
 function drawFlag() {

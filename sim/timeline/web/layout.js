@@ -37,7 +37,9 @@ const resultColour = result => ({ ok: ink.ok, unknown: ink.open })[result] ?? in
 // ---- Positions ------------------------------------------------------------------------------------
 
 const PLAIN = "11px system-ui, sans-serif", BOLD = `bold ${PLAIN}`;
-const GUTTER = 46, AXIS = 22, FAULT = 15, CLIENT = 25, GAP = 5;
+/// The width of the names at the left.
+let GUTTER = 46;
+const AXIS = 22, FAULT = 15, CLIENT = 25, GAP = 5;
 const heightOfMember = () => story.members > 3 ? 72 : 88;
 /// Where labels can be, relative to the line of a member.
 const placesOfWords = () => story.members > 3 ? [13, 25, -12] : [14, 27, -12, -25];
@@ -53,6 +55,7 @@ const sharesRow = lane => !lane.member && lanes.length > MAX_LANES;
 
 /// Faults take the first row that is free; lanes follow from top to bottom.
 function layout() {
+  GUTTER = lanes.reduce((widest, lane) => Math.max(widest, lane.isNamed ? 6 * lane.name.length + 14 : 0), 46);
   const ends = [];
   for (const fault of story.faults) {
     let row = ends.findIndex(end => end <= fault[1]);
@@ -102,11 +105,31 @@ function zoom(factor, at) {
     ? selected.at : (view.from + view.to) / 2);
   show(pivot - (pivot - view.from) * factor, pivot + (view.to - pivot) * factor);
 }
-function showVerdict() {
-  if (!verdictSpan) return showAll();
-  const around = Math.max((verdictSpan.to - verdictSpan.from) * 0.6, story.end / 60);
-  show(verdictSpan.from - around, verdictSpan.to + around);
-  const last = shown.findLast(event => event.at <= verdictSpan.to);
-  select(events.find(event => event.op?.accused) ?? last, false);
+
+/// Shows a period with a margin on both sides.
+function showAround(from, to) {
+  const margin = Math.max((to - from) / 8, story.end / 200);
+  show(from - margin, to + margin);
 }
 
+/// Scrolls the picture until a lane is in view below the time axis.
+function revealLane(lane) {
+  if (!lane?.shown) return;
+  layout();
+  // The picture may not have been drawn at this size yet.
+  picture.style.height = `${size.height}px`;
+  const box = $("scroll");
+  box.scrollTop = Math.min(Math.max(box.scrollTop, lane.y + lane.h - box.clientHeight), lane.y - AXIS);
+}
+
+function showVerdict() {
+  if (!verdictSpan) return showAll();
+  $("search").value = "";
+  const violation = events.findLast(event => event.isViolation);
+  if (violation && !kinds[violation.kind].shown) unhide([violation]);
+  filter();
+  const around = Math.max((verdictSpan.to - verdictSpan.from) * 0.6, story.end / 60);
+  show(verdictSpan.from - around, verdictSpan.to + around);
+  select(violation ?? shown.findLast(event => event.at <= verdictSpan.to), false);
+  revealLane(laneOf.get(story.verdict.members[0] ?? accused[0]?.lane));
+}

@@ -35,13 +35,16 @@ function drawLogs(event) {
       cell.title = `Entry ${index} of term ${entry[0]}, ${index <= log.commit ? "" : "not "}committed by n${lane + 1}`;
     }
   });
-  $("logs").replaceChildren(table);
-  $("logs").scrollLeft = $("logs").scrollWidth;
+  const box = $("logs"), left = box.scrollLeft, wasEmpty = !box.firstChild;
+  const followsEnd = left + box.clientWidth >= box.scrollWidth - 1;
+  box.replaceChildren(table);
+  box.scrollLeft = followsEnd ? box.scrollWidth : left;
+  // The table opens on the entry that the verdict concerns.
+  const accusedEntry = wasEmpty && titles.cells[indexes.indexOf(story.verdict?.entries[0]) + 1];
+  if (accusedEntry?.cellIndex) box.scrollLeft = accusedEntry.offsetLeft - box.clientWidth * 0.6;
 }
 
 if (story.logs?.length) {
   $("logs").hidden = false;
   onDescribe = drawLogs;
-  drawLogs(null);
-  redraw();
 }

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use quorate_sim::base::keyed_rng::KeyedRng;
+use quorate_timeline::Event;
 
 use self::leases::Holders;
 use self::schedule::{Kind, Schedule};
@@ -101,7 +102,7 @@ impl Active {
         let id = *self.id.insert(self.sim.0.injector.next_id());
         self.aim().has_struck.store(true, Relaxed);
         self.sim.record_fault(Some(self.rng), text);
-        self.sim.0.cluster.log(id.into(), format_args!("begin fault {id} {text}"));
+        self.sim.0.cluster.log(id.into(), || Event::fault_begins(id.into(), text.to_string()));
     }
 
     fn is_stopped(&self) -> bool {
@@ -134,7 +135,7 @@ impl Drop for Active {
         let Some(now) = cluster.with(|_| cluster.elapsed()) else { return };
         lock(&self.aim().schedule).end(self.kind, now);
         if let Some(id) = self.id {
-            cluster.log(id.into(), format_args!("end fault {id}"));
+            cluster.log(id.into(), || Event::fault_ends(id.into()));
         }
     }
 }

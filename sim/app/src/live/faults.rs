@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_sim::base::keyed_rng::KeyedRng;
+use quorate_timeline::Event;
 
 use crate::aimed::MAX_TARGET;
 use crate::cluster::{MEMBERS, POLL, lock};
@@ -72,13 +73,13 @@ async fn add_latency(sim: Sim) {
         let (id, end) = (sim.0.injector.next_id(), cluster.elapsed() + lasts);
         let text = format!("add {round_trip:?} of latency to all connections");
         sim.record_fault(Some(rng), format_args!("{text} for {lasts:?}"));
-        cluster.log(0, format_args!("begin fault {id} {text}"));
+        cluster.log(0, || Event::fault_begins(id.into(), text));
         sim.set_added_latency(round_trip / 2);
         while cluster.elapsed() < end && sim.has_seeded_faults() {
             sleep(POLL).await;
         }
         sim.set_added_latency(Duration::ZERO);
-        cluster.log(0, format_args!("end fault {id}"));
+        cluster.log(0, || Event::fault_ends(id.into()));
         round += 1;
     }
 }

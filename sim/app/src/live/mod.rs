@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use std::{io, net, thread};
 
 use quorate_sim::run::world::session::Session;
+use quorate_timeline::{Category, Kind, Lane};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{Notify, Semaphore};
@@ -27,7 +28,7 @@ use self::findings::Finding;
 use self::lateness::Lateness;
 use self::observed_call::collect_applied;
 use self::observer::Observer;
-use self::trace::{OUTPUT, Tail};
+use self::trace::Tail;
 use self::verdict::Records;
 use crate::Sim;
 use crate::aimed::leases;
@@ -212,7 +213,9 @@ impl LiveCluster {
     /// Returns a function that adds a line of a command's output to the timeline.
     pub fn output_recorder(&self) -> impl Fn(&str) + Clone + Send + use<> {
         let (tail, cluster) = (self.tail.clone(), Arc::clone(&self.shared.sim.0.cluster));
-        move |line| tail.add(cluster.elapsed(), format_args!("{OUTPUT} {line}"))
+        move |line| {
+            tail.add(cluster.elapsed(), Kind::Other(Category::Output), format!("output: {line}"))
+        }
     }
 
     /// Stops serving, and checks the cluster. Unless that fails, the program's `error` is the result.
@@ -246,7 +249,11 @@ impl Shared {
         let cluster = &self.sim.0.cluster;
         let delay = lock(&self.lateness).on_run(cluster.elapsed());
         if let Some(delay) = delay {
-            cluster.log(0, format_args!("the simulator was late by {delay:.1?}"));
+            cluster.note(
+                Lane::Outside,
+                Category::Checks,
+                format_args!("the simulator was late by {delay:.1?}"),
+            );
         }
         self.observer.iter().for_each(|observer| collect_applied(cluster, observer));
     }
@@ -259,17 +266,17 @@ impl Shared {
         let observer = self.observer.as_ref().map(|observer| std::mem::take(&mut *lock(observer)));
         // The timeline opens at the first of these lines.
         for finding in &findings {
-            tail.add(finding.time, format_args!("finding: {}", finding.summary));
+            tail.add(finding.time, Kind::Clue, format!("finding: {}", finding.summary));
         }
         let first_failure = observer.as_ref().and_then(|observer| observer.failed_calls.first());
         if let Some(call) = first_failure.filter(|_| findings.is_empty()) {
-            tail.add(call.time, format_args!("first failed call: {}", call.text));
+            tail.add(call.time, Kind::Clue, format!("first failed call: {}", call.text));
         }
         Records {
             sim: self.sim.clone(),
             time: self.sim.0.cluster.elapsed(),
             journal: self.sim.take_journal(),
-            lines: tail.take(),
+            events: tail.take(),
             tail,
             lateness: observer.as_ref().and_then(|_| lock(&self.lateness).warning()),
             observer: observer.unwrap_or_default(),
@@ -309,9 +316,13 @@ async fn accept(shared: Arc<Shared>, member: usize, listener: TcpListener) {
         let connection = Arc::new(connection);
         lock(&connections).insert(client.0, Arc::clone(&connection));
         tokio::spawn(async move {
-            sim.0.cluster.log(0, format_args!("{client} connects to n{}", member + 1));
+            sim.0.cluster.note(
+                client.lane(),
+                Category::Clients,
+                format_args!("connects to n{}", member + 1),
+            );
             connection.serve(socket).await;
-            sim.0.cluster.log(0, format_args!("{client} is closed"));
+            sim.0.cluster.note(client.lane(), Category::Clients, format_args!("is closed"));
             lock(&connections).remove(&client.0);
             leases::on_closed(&sim, client);
             sim.0.injector.kill(client);
@@ -331,7 +342,11 @@ async fn limit_checks(sim: Sim) {
     while sim.0.traffic.load(Relaxed) < CHECKED_BYTES && sim.0.cluster.elapsed() < CHECKED_TIME {
         sleep(POLL).await;
     }
-    sim.0.cluster.log(0, format_args!("the invariants are no longer checked"));
+    sim.0.cluster.note(
+        Lane::Outside,
+        Category::Checks,
+        format_args!("the invariants are no longer checked"),
+    );
     sim.0.cluster.with(Session::stop_checking);
 }
 

@@ -15,6 +15,7 @@ use quorate_core::lock::Request as Lock;
 use quorate_core::router::Request as Router;
 use quorate_core::types::LeaseId;
 use quorate_sim::run::world::session::Session;
+use quorate_timeline::CallOutcome;
 use tonic::{Code, Status};
 
 use super::findings::Line;
@@ -184,18 +185,18 @@ impl ObservedCall {
             Code::DeadlineExceeded
                 if self.call.timeout.is_some_and(|it| self.began + it <= self.now()) =>
             {
-                self.fail("unknown: the program gave up at its deadline");
+                self.fail(CallOutcome::Unknown, "unknown: the program gave up at its deadline");
             }
             Code::Unknown | Code::Unavailable | Code::DeadlineExceeded => {
                 lock(&self.observer).on_fault();
-                self.fail(&format!("unknown: {message} ({code:?})"));
+                self.fail(CallOutcome::Unknown, &format!("unknown: {message} ({code:?})"));
             }
             _ => self.refuse(&format!("refused: {message} ({code:?})"), message),
         }
     }
 
     pub(crate) fn on_broken(&self) {
-        self.fail("unknown: the connection broke");
+        self.fail(CallOutcome::Unknown, "unknown: the connection broke");
     }
 
     fn refuse(&self, outcome: &str, message: &str) {
@@ -203,9 +204,9 @@ impl ObservedCall {
         // Clients that have a password expect this response.
         if self.call.method.path() == AUTHENTICATE {
             lock(&self.state).has_ended = true;
-            return self.log(outcome);
+            return self.log(CallOutcome::Rejected, outcome);
         }
-        self.fail(outcome);
+        self.fail(CallOutcome::Rejected, outcome);
         if message == RequestError::LeaseNotFound.status().1 {
             collect_applied(&self.call.sim.0.cluster, &self.observer);
             let state = lock(&self.state);
@@ -216,8 +217,8 @@ impl ObservedCall {
         }
     }
 
-    fn fail(&self, outcome: &str) {
-        self.log(outcome);
+    fn fail(&self, kind: CallOutcome, outcome: &str) {
+        self.log(kind, outcome);
         let mut state = lock(&self.state);
         let (line, mut observer) = (self.failure(&state, outcome), lock(&self.observer));
         state.has_ended = true;
@@ -245,8 +246,8 @@ impl ObservedCall {
         }
     }
 
-    fn log(&self, outcome: &str) {
-        self.call.sim.record_call(0, false, format_args!("{}", self.line(outcome).text));
+    fn log(&self, kind: CallOutcome, outcome: &str) {
+        self.call.sim.record_call(0, false, || self.call.returned(kind, outcome.to_owned()));
     }
 
     fn now(&self) -> Duration {
@@ -264,7 +265,7 @@ impl Drop for ObservedCall {
         }
         if lock(&self.observer).has_exited {
             if !is_stream {
-                self.fail("unknown: the program gave up, or exited first");
+                self.fail(CallOutcome::Unknown, "unknown: the program gave up, or exited first");
             }
             return;
         }
@@ -272,7 +273,7 @@ impl Drop for ObservedCall {
             return self.on_broken();
         }
         if !is_stream || name == "RangeStream" {
-            return self.fail("unknown: the program gave up");
+            return self.fail(CallOutcome::Unknown, "unknown: the program gave up");
         }
         for Watch { keys, .. } in lock(&self.state).watches.iter() {
             lock(&self.observer).findings.on_watch_closed(keys, self.now());

@@ -152,27 +152,30 @@ impl Observer {
 
     /// Adds its true effect to a line about a write whose outcome the program does not know.
     pub(crate) fn with_effect(&self, line: &str) -> String {
-        let Some(effect) = call_with_unknown_outcome(line).and_then(|it| self.writes.get(&it))
-        else {
-            return line.to_owned();
-        };
+        let effect = call_with_unknown_outcome(line).map(|call| self.effect(call));
+        format!("{line}{}", effect.unwrap_or_default())
+    }
+
+    /// Returns a clause on what a call has done, if it is a write whose outcome was unknown.
+    pub(crate) fn effect(&self, call: u64) -> String {
+        let Some(effect) = self.writes.get(&call) else { return String::new() };
         let at = |time: &Duration| format!("at {:.3} s", time.as_secs_f64());
         match effect {
             // The write may still be in a log that has no leader.
             Effect::None | Effect::Contending if !self.was_stable_at_end => {
-                format!("{line}; it did not take effect before the run ended")
+                "; it did not take effect before the run ended".to_owned()
             }
-            Effect::None | Effect::Contending => format!("{line}; it did not take effect"),
+            Effect::None | Effect::Contending => "; it did not take effect".to_owned(),
             Effect::Queued(time, revision) => format!(
-                "{line}; it took effect {} (revision {revision}), and left its key to the lease",
+                "; it took effect {} (revision {revision}), and left its key to the lease",
                 at(time)
             ),
-            Effect::Acquired(time) => format!("{line}; it took effect {}", at(time)),
+            Effect::Acquired(time) => format!("; it took effect {}", at(time)),
             Effect::Revision(time, revision) => {
-                format!("{line}; it took effect {} (revision {revision})", at(time))
+                format!("; it took effect {} (revision {revision})", at(time))
             }
             Effect::FailedComparison(time) => {
-                format!("{line}; it took effect {}, with a failed comparison", at(time))
+                format!("; it took effect {}, with a failed comparison", at(time))
             }
         }
     }

@@ -4,8 +4,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use quorate_sim::base::violation::{Invariant, Violation};
-use quorate_sim::report::page::Recorder;
+use quorate_sim::report::page::page;
 use quorate_sim::run::world::session::catch;
+use quorate_timeline::{CallOutcome, Event, Kind};
 
 use super::findings::{Finding, GRACE};
 use super::observer::Observer;
@@ -39,7 +40,7 @@ pub(crate) struct Records {
     pub time: Duration,
     pub journal: Journal,
     /// The trace so far.
-    pub lines: Vec<String>,
+    pub events: Vec<Event>,
     /// The rest of it, in which the cluster recovers.
     pub tail: Tail,
     pub observer: Observer,
@@ -166,9 +167,15 @@ impl Records {
             (outcome.history, outcome.simulated) = (None, self.time.as_micros() as u64);
             error.map(|error| (Culprit::Application, error))
         };
-        let recorder = Recorder::default();
-        let mut reader = recorder.reader(None);
-        self.lines.iter().chain(&recovery).for_each(|line| reader(&observer.with_effect(line)));
-        (failure, Some(recorder.page(&plan, replay_command, &outcome)))
+        let mut events = [&self.events[..], &recovery].concat();
+        for event in &mut events {
+            if let Kind::Return { number, outcome: CallOutcome::Unknown, result } = &mut event.kind
+            {
+                let effect = observer.effect(*number);
+                result.push_str(&effect);
+                event.text += &effect;
+            }
+        }
+        (failure, Some(page(&plan, replay_command, &outcome, &events)))
     }
 }

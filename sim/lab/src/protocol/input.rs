@@ -36,9 +36,8 @@ pub(crate) struct Message {
     pub from: NodeId,
     pub to: NodeId,
     pub body: Json,
-    /// When it was sent, and the term that its sender reported then. The recipient sees neither.
+    /// When it was sent. The recipient does not see that.
     pub sent: Millis,
-    pub term: u64,
 }
 
 /// What a client asks for.

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_timeline::{CallOutcome, Event, Kind};
+
 use crate::checks::Property;
 use crate::protocol::{Input, Message, Millis, NodeId, Role, excerpt};
 use crate::run::{Finding, Outcome};
@@ -28,6 +30,8 @@ struct Paragraph {
     /// The position of its first record in the trace.
     position: usize,
     lines: Vec<String>,
+    /// The positions of the records that its lines show.
+    records: Vec<usize>,
     importance: Importance,
     /// The paragraph of the step that sent its message.
     cause: Option<usize>,
@@ -40,7 +44,8 @@ enum Importance {
     Always,
 }
 
-pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
+/// Returns all paragraphs. Those of the story are `Importance::Always`.
+fn select(outcome: &Outcome, failure: &Finding) -> Vec<Paragraph> {
     let mut paragraphs =
         paragraphs(outcome, failure.violation.property == Property::ElectionSafety);
     let is_stuck = matches!(
@@ -64,8 +69,19 @@ pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
             paragraphs[cause].importance = Importance::Always;
         }
     }
+    paragraphs
+}
+
+/// Returns the positions of the records that the story shows.
+pub(super) fn records(outcome: &Outcome, failure: &Finding) -> BTreeSet<usize> {
+    let shown =
+        select(outcome, failure).into_iter().filter(|it| it.importance == Importance::Always);
+    shown.flat_map(|paragraph| paragraph.records).collect()
+}
+
+pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
     let (mut text, mut omitted) = (String::new(), 0);
-    for Paragraph { at, lines, importance, .. } in paragraphs {
+    for Paragraph { at, lines, importance, .. } in select(outcome, failure) {
         omitted += usize::from(importance == Importance::Change);
         if importance != Importance::Always {
             continue;
@@ -80,7 +96,7 @@ pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
     text
 }
 
-fn identity(message: &Message) -> (NodeId, NodeId, Millis, &str) {
+pub(super) fn identity(message: &Message) -> (NodeId, NodeId, Millis, &str) {
     (message.from, message.to, message.sent, message.body.as_str())
 }
 
@@ -96,6 +112,7 @@ fn paragraphs(outcome: &Outcome, counts_votes: bool) -> Vec<Paragraph> {
                 at: *at,
                 position,
                 lines: vec![line],
+                records: vec![position],
                 importance,
                 cause: None,
             });
@@ -143,7 +160,8 @@ fn paragraphs(outcome: &Outcome, counts_votes: bool) -> Vec<Paragraph> {
             }
             Record::Printed(_, line) => {
                 printed += 1;
-                let lines = &mut paragraphs[step].lines;
+                let Paragraph { lines, records, .. } = &mut paragraphs[step];
+                records.push(position);
                 // The end of a traceback has the error.
                 if printed > MAX_PRINTED_LINES {
                     lines.remove(1);
@@ -157,21 +175,19 @@ fn paragraphs(outcome: &Outcome, counts_votes: bool) -> Vec<Paragraph> {
                 candidates.extend((report.role == Role::Candidate).then_some(*node));
                 detail = Some((state(report), Importance::Change));
             }
-            Record::Client(_, text) if text.starts_with("asks") => {}
-            Record::Client(_, text) if text.contains(" refused ") => {
-                detail = Some((format!("reply: {text}"), Importance::Routine));
+            Record::Client(Event { kind: Kind::Return { outcome, .. }, text, .. }) => {
+                let is_rejected = *outcome == CallOutcome::Rejected;
+                let importance = if is_rejected { Importance::Routine } else { Importance::Change };
+                detail = Some((format!("reply: {text}"), importance));
             }
-            Record::Client(_, text) => {
-                detail = Some((format!("reply: {text}"), Importance::Change));
-            }
-            Record::Node(_, text) if text.starts_with("applies") => {}
             Record::Node(_, text) => detail = Some((text.clone(), Importance::Change)),
             Record::Send(message) => _ = sends.insert(identity(message), (step, false)),
-            Record::Write { .. } => {}
+            Record::Write { .. } | Record::Client(_) | Record::Applied(..) => {}
         }
         if let Some((line, importance)) = detail {
             let paragraph = &mut paragraphs[step];
             paragraph.lines.push(format!("-> {line}"));
+            paragraph.records.push(position);
             paragraph.importance = paragraph.importance.max(importance);
         }
     }

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use quorate_timeline::{CallOutcome, Event, Lane};
+
 use super::host::{self, Host};
 use crate::checks::logs::LogChecker;
 use crate::checks::reads::{Moment, ReadChecker};
@@ -231,7 +233,8 @@ impl Clients {
     fn send(&mut self, number: u64, node: NodeId, trace: &mut Trace) {
         let Call { client, seq, operation, .. } = self.calls[&number];
         self.attempts.push(number);
-        trace.push(Record::Client(client.min(ONCE), format!("asks n{node} #{number} {operation}")));
+        let (lane, member) = (Lane::Client(client.min(ONCE) as usize), usize::from(node) - 1);
+        trace.push(Record::Client(Event::call(lane, number, member, operation.to_string())));
         let id = self.attempts.len() as u64;
         self.outbox.push_back((node, Input::Request { id, number, client, seq, operation }));
     }
@@ -253,7 +256,10 @@ impl Clients {
                 reply.id
             ));
         };
-        let (lane, session) = (call.client.min(ONCE), self.sessions.get_mut(&call.client));
+        let (lane, session) =
+            (Lane::Client(call.client.min(ONCE) as usize), self.sessions.get_mut(&call.client));
+        let returned =
+            |outcome, result| Record::Client(Event::returned(lane, number, outcome, result));
         let result = excerpt(reply.result.as_str(), 100);
         match (call.is_finished, is_lost, reply.is_ok) {
             (true, ..) => return Ok(()),
@@ -262,17 +268,17 @@ impl Clients {
                 return Ok(());
             }
             (false, false, false) => {
-                trace.push(Record::Client(lane, format!("#{number} refused by n{node}")));
+                trace.push(returned(CallOutcome::Rejected, format!("refused by n{node}")));
                 session
                     .into_iter()
                     .for_each(|it| it.retry_at = it.retry_at.min(trace.now + RETRY_DELAY));
                 return Ok(());
             }
             (false, false, true) if result == "null" => {
-                trace.push(Record::Client(lane, format!("#{number} ok from n{node}")));
+                trace.push(returned(CallOutcome::Ok, format!("ok from n{node}")));
             }
             (false, false, true) => {
-                trace.push(Record::Client(lane, format!("#{number} ok from n{node}: {result}")));
+                trace.push(returned(CallOutcome::Ok, format!("ok from n{node}: {result}")));
             }
         }
         call.is_finished = true;

@@ -164,7 +164,7 @@ impl<'a> Cluster<'a> {
         let has_sent = !sends.is_empty();
         for (position, (to, body)) in (0..).zip(sends) {
             self.bytes += body.as_str().len();
-            let message = Message { from: node, to, body, sent: self.trace.now, term: after.term };
+            let message = Message { from: node, to, body, sent: self.trace.now };
             let role = self.hosts.get(usize::from(to) - 1).map(|host| host.report.role);
             self.trace.push(Record::Send(message.clone()));
             self.network.send(
@@ -269,14 +269,16 @@ impl<'a> Cluster<'a> {
 
     fn record_changes(&mut self, node: NodeId, changes: &[Change]) {
         for change in changes {
-            let text = match change {
+            self.trace.push(match change {
                 Change::Apply { index, command } => {
-                    format!("applies entry {index}: {}", excerpt(command.as_str(), 100))
+                    let command = excerpt(command.as_str(), 100);
+                    Record::Applied(node, format!("applies entry {index}: {command}"))
                 }
                 Change::Restore { index: 0, .. } => continue,
-                Change::Restore { index, .. } => format!("installs the state after entry {index}"),
-            };
-            self.trace.push(Record::Node(node, text));
+                Change::Restore { index, .. } => {
+                    Record::Node(node, format!("installs the state after entry {index}"))
+                }
+            });
         }
     }
 

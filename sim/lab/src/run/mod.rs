@@ -24,6 +24,7 @@ use crate::checks::{Property, Violation};
 use crate::keyed_rng::KeyedRng;
 use crate::plan::{CALM_DURATION, Plan};
 use crate::process::{Abort, Program};
+use crate::protocol::{Input, Message};
 use crate::protocol::{LOG_LIMIT, Millis, NodeId};
 use crate::stage::Stage;
 use crate::trace::{Record, Trace};
@@ -43,6 +44,8 @@ pub(crate) struct Outcome {
     /// The rule that was broken before the damage in `failure`.
     pub cause: Option<Finding>,
     pub trace: Trace,
+    /// The messages in transit at the end.
+    pub in_flight: Vec<Message>,
     pub machines: NodeId,
     /// The messages of a calm run that count toward its budget.
     pub calm_messages: u64,
@@ -117,11 +120,17 @@ pub(crate) fn run(plan: &Plan, program: &Program) -> Result<Outcome, Abort> {
         // Anything else may only follow from the broken rule.
         Stop::Violation(_) | Stop::NoDamage | Stop::Passed => (run.rule.take(), None),
     };
-    let Run { cluster: Cluster { mut trace, hosts, .. }, calm_messages, .. } = run;
+    let Run { cluster: Cluster { mut trace, hosts, queue, .. }, calm_messages, .. } = run;
+    let mut in_flight = Vec::from_iter(queue.into_messages());
     if let Some(failure) = &failure {
-        trace.records.truncate(failure.records);
+        // The run may have continued, to show the damage.
+        for (_, record) in trace.records.drain(failure.records..) {
+            if let Record::Input(_, Input::Message(message)) = record {
+                in_flight.push(message);
+            }
+        }
     }
-    Ok(Outcome { failure, cause, trace, machines: hosts.len() as NodeId, calm_messages })
+    Ok(Outcome { failure, cause, trace, in_flight, machines: hosts.len() as NodeId, calm_messages })
 }
 
 impl Run<'_> {

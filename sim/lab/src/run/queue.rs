@@ -49,6 +49,13 @@ impl Queue {
         self.events.pop_first().map(|((at, _), event)| (at, event))
     }
 
+    /// Returns the messages that will arrive.
+    pub(crate) fn into_messages(self) -> impl Iterator<Item = Message> {
+        self.events.into_values().filter_map(|event| {
+            if let Event::Deliver(message) = event { Some(message) } else { None }
+        })
+    }
+
     pub(crate) fn retain(&mut self, keep: impl Fn(&Event) -> bool) {
         self.events.retain(|_, event| keep(event));
     }

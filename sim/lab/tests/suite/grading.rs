@@ -76,6 +76,14 @@ fn stderr_appears_at_its_step_and_in_the_timeline() {
     let page = fs::read_to_string(student.path("timeline.html")).unwrap();
     assert!(page.contains(&printed) && page.contains("request_vote"));
     assert!(!page.contains(&format!("<b>{printed}")));
+
+    // A pass removes an outdated page, but no other file.
+    let solution = Student::new(SOLUTION);
+    for (content, is_kept) in [(page.as_str(), false), ("my notes", true)] {
+        fs::write(solution.path("timeline.html"), content).unwrap();
+        solution.grade("--stage 1 --seeds 1").expect(0, &["passed"]);
+        assert_eq!(solution.path("timeline.html").exists(), is_kept);
+    }
 }
 
 #[test]

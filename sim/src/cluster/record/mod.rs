@@ -71,7 +71,7 @@ fn bytes(bytes: &[u8]) -> ByteString {
 }
 
 /// Displays a short summary of an outcome for the trace.
-pub(crate) struct Shown<'a>(pub &'a Option<Outcome>);
+pub(crate) struct Shown<'a>(pub Option<&'a Outcome>);
 
 impl fmt::Display for Shown<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

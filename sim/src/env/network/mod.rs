@@ -262,6 +262,12 @@ impl Network {
         faults.any(|fault| fault.kind == Kind::Loss && fault.rate >= ALWAYS)
     }
 
+    /// Returns the link and the send time of each message in flight.
+    pub(crate) fn in_transit(&self) -> impl Iterator<Item = ((usize, usize), Micros)> {
+        let messages = self.in_flight.iter().flatten().filter(|it| it.envelope.is_some());
+        messages.map(|message| ((message.from, message.to), message.sent))
+    }
+
     /// Drops all messages in flight on these links. Returns how many there were.
     pub(crate) fn drop_in_flight(&mut self, links: &[(usize, usize)]) -> u64 {
         let mut taken = 0;

@@ -163,8 +163,9 @@ impl<T> Streams<T> {
         ends
     }
 
-    pub(crate) fn frames(&self) -> impl Iterator<Item = &T> {
-        self.by_end.iter().flat_map(|stream| &stream.frames).map(|written| &written.frame)
+    /// Returns the frames in transit, each with its link.
+    pub(crate) fn frames(&self) -> impl Iterator<Item = ((usize, usize), &Written<T>)> {
+        self.by_end.iter().flat_map(|stream| stream.frames.iter().map(|it| (stream.link, it)))
     }
 
     /// Loses the frames in flight on these links. Returns how many there were.

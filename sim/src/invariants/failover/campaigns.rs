@@ -10,11 +10,11 @@ use crate::base::ids::id;
 use crate::base::spec;
 use crate::base::time::{Span, TICK};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::Check;
 use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::invariants::wording;
 
 /// The pre-vote requests of one process.
 #[derive(Debug, Default)]

@@ -19,6 +19,7 @@ use quorate_checks::revision::{endpoints, sessions};
 use crate::base::counters::{Counter, Counters};
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::Plan;
+use crate::workloads::lane_of_session;
 
 /// The budget of the guided checker for one history.
 const BUDGET: Budget = Budget { steps: 1_000_000, states: 20_000 };
@@ -99,7 +100,12 @@ pub(crate) fn cause_of_delay(history: &History, violation: Violation) -> Violati
 pub(crate) fn explain(history: &History, plan: &Plan, violated: Invariant) -> Option<Explanation> {
     let (found, finding) =
         guarantees::first_violation(history, plan).or_else(|| order_violation(history))?;
-    (found == violated).then(|| explain::explain(history, &finding))
+    if found != violated {
+        return None;
+    }
+    let mut history = history.clone();
+    history.name_clients(|session| lane_of_session(&plan.settings, session.0));
+    Some(explain::explain(&history, &finding))
 }
 
 fn order_violation(history: &History) -> Option<(Invariant, explain::Violation)> {

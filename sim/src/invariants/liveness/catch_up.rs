@@ -6,12 +6,13 @@
 
 use quorate_core::api::etcdserverpb::LeaseRevokeRequest;
 use quorate_core::router::Request as ApiRequest;
+use quorate_timeline::Category;
 
 use super::Liveness;
 use super::disturbance::can_spare_a_follower;
 use crate::base::counters::Counter;
 use crate::base::time::{Micros, SECOND};
-use crate::cluster::{Cluster, Name};
+use crate::cluster::Cluster;
 use crate::faults::partitions::links_around;
 use crate::plan::Direction;
 use crate::workloads::{Workloads, operator};
@@ -55,7 +56,7 @@ impl Liveness {
             return false;
         }
         let Some(laggard) = cluster.follower_of(leader) else { return false };
-        cluster.log(format_args!("{} is cut off", Name(laggard)));
+        cluster.log(laggard, Category::Faults, format_args!("is cut off"));
         cluster.network.cut(&links_around(members, &[laggard], Direction::Both), true);
         self.catch_up = Some(CatchUp { laggard, stage: Stage::Partitioned });
         cluster.timeline.lagging = Some(laggard);
@@ -80,7 +81,7 @@ impl Liveness {
         let stage = match stage {
             Stage::Partitioned if !needs_snapshot => Stage::Partitioned,
             Stage::Partitioned => {
-                cluster.log(format_args!("{} is let back in", Name(laggard)));
+                cluster.log(laggard, Category::Faults, format_args!("is let back in"));
                 cluster
                     .network
                     .cut(&links_around(cluster.hosts.len(), &[laggard], Direction::Both), false);

@@ -19,6 +19,7 @@ use quorate_core::member::Input;
 use quorate_core::request::Request as ConsensusRequest;
 use quorate_core::store::Store;
 use quorate_core::types::Index;
+use quorate_timeline::Category;
 
 use crate::base::counters::Counter;
 use crate::base::ids::id;
@@ -196,7 +197,7 @@ fn begin_disturbance(cluster: &mut Cluster, leader: usize) {
 }
 
 fn enter_stage(cluster: &mut Cluster, follower: usize, stage: Stage) {
-    cluster.log(format_args!("{} is disturbed: {stage:?}", Name(follower)));
+    cluster.log(follower, Category::Faults, format_args!("is disturbed: {stage:?}"));
     let lasts = if stage == Stage::Muted {
         MUTE_TIME
     } else {

@@ -4,31 +4,36 @@
 
 use quorate_core::router::{Call, Request};
 use quorate_core::wal::ReadDisk;
+use quorate_timeline::Subject;
 
 use super::spare_segments::spare_files;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::host::Host;
 use crate::cluster::router::{self, CallOrigin, PendingCall};
 use crate::cluster::{Cluster, Name, v2_expiry};
 use crate::workloads::Workloads;
 
 /// Describes a leaked resource, if there is one.
-pub(crate) fn find_leak(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
+pub(crate) fn find_leak(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<Violation> {
     find_held_resource(cluster, workloads).or_else(|| find_leftover(cluster))
 }
 
 /// Finds resources held on behalf of a client or peer. This is skipped if a member is retired,
 /// because others may still wait for it.
-fn find_held_resource(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
+fn find_held_resource(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<Violation> {
     if cluster.hosts.iter().any(|host| host.retired && !host.is_spare) {
         return None;
     }
     if let Some(what) = workloads.clients.keepers.unanswered() {
-        return Some(what);
+        return Some(Violation::new(Invariant::NoLeak, what));
     }
-    (0..cluster.hosts.len()).find_map(|member| {
-        let what = held_by(cluster, member)?;
-        Some(format!("{} is idle, but still holds {what}", Name(member)))
-    })
+    (0..cluster.hosts.len())
+        .find_map(|member| Some(leak(member, &format!("holds {}", held_by(cluster, member)?))))
+}
+
+fn leak(member: usize, what: &str) -> Violation {
+    let what = format!("{} is idle, but still {what}", Name(member));
+    Violation::new(Invariant::NoLeak, what).about([Subject::Member(member)])
 }
 
 fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
@@ -64,11 +69,12 @@ fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
 }
 
 /// Finds leftover consensus state, log entries or files at any member.
-fn find_leftover(cluster: &Cluster) -> Option<String> {
-    let hosts = cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired);
-    hosts.filter_map(|(member, host)| Some((member, leftover_at(cluster, host)?))).next().map(
-        |(member, (what, count))| format!("{} is idle, but still has {count} {what}", Name(member)),
-    )
+fn find_leftover(cluster: &Cluster) -> Option<Violation> {
+    let mut hosts = cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired);
+    hosts.find_map(|(member, host)| {
+        let (what, count) = leftover_at(cluster, host)?;
+        Some(leak(member, &format!("has {count} {what}")))
+    })
 }
 
 fn leftover_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {

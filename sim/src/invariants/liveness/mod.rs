@@ -10,9 +10,11 @@ mod disturbance;
 mod leaks;
 mod spare_segments;
 
-use quorate_core::types::Seconds;
+use quorate_core::types::{LeaseId, Seconds};
+use quorate_timeline::{Category, Kind, Lane};
 
 use self::catch_up::{CATCH_UP_TIME, CatchUp};
+use crate::base::subjects;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -82,30 +84,7 @@ impl Liveness {
             return Violation::of(Invariant::Liveness, what);
         }
         if deadline.is_some_and(|deadline| cluster.now > deadline) {
-            let mut what =
-                format!("{} in time: {}", cluster.timeline.phase, describe_members(cluster,));
-            if let Phase::Watching(_, newest) = cluster.timeline.phase {
-                if workloads.clients.streams.have_seen(newest) {
-                    let what = "an election observer never learns the final leader".to_owned();
-                    return Violation::of(Invariant::TrueLeader, what);
-                }
-                what.extend(
-                    workloads
-                        .clients
-                        .streams
-                        .lagging_watcher(newest)
-                        .map(|late| format!("; {late}")),
-                );
-            }
-            let (phase, left) = (cluster.timeline.phase, leaks::find_leak(cluster, workloads));
-            if let (Phase::Settling(_), Some(left)) = (phase, left) {
-                return Violation::of(Invariant::NoLeak, format!("{left}; {what}"));
-            }
-            let unlisted = lifecycle::unlisted(cluster);
-            if !unlisted.is_empty() {
-                what = format!("{what}; URLs not published: {}", unlisted.join(", "));
-            }
-            return Violation::of(cluster.timeline.phase.invariant(), what);
+            return Err(missed_deadline(cluster, workloads));
         }
         if let Some(leader) = cluster.leader() {
             alarms::disarm_alarm(cluster, leader);
@@ -141,7 +120,7 @@ impl Liveness {
             Phase::Probing(_) => workloads.clients.probers_done(),
             Phase::Disturbed(_) => disturbance::is_undisturbed(cluster, workloads),
             Phase::CatchingUp(_) => self.has_caught_up(cluster),
-            Phase::Lapsing(_) => have_leases_expired(cluster),
+            Phase::Lapsing(_) => overdue_lease(cluster).is_none(),
             Phase::Watching(_, newest) => {
                 workloads.clients.streams.have_seen(newest)
                     && workloads.locks.observers.all_know_final_leader()
@@ -185,7 +164,8 @@ impl Liveness {
                 Phase::Settling(deadline + resume_time(cluster))
             }
         };
-        cluster.log(format_args!("phase {}", cluster.timeline.phase.name()));
+        let name = cluster.timeline.phase.name();
+        cluster.log_outside(Category::Checks, format_args!("phase {name}"));
     }
 
     /// Transfers leadership periodically, to check that a long lease still expires (LE-14).
@@ -200,6 +180,32 @@ impl Liveness {
         timeline::expect_transfer(cluster);
         disturbance::transfer_leadership(cluster, leader, successor);
     }
+}
+
+/// Describes what keeps the current phase from completing.
+fn missed_deadline(cluster: &mut Cluster, workloads: &mut Workloads) -> Violation {
+    let phase = cluster.timeline.phase;
+    let mut what = format!("{phase} in time: {}", describe_members(cluster));
+    let mut about = Vec::new();
+    if let Phase::Watching(_, newest) = phase {
+        let Some(late) = workloads.clients.streams.lagging_watcher(newest) else {
+            let what = "an election observer never learns the final leader".to_owned();
+            return Violation::new(Invariant::TrueLeader, what);
+        };
+        what = format!("{late}, does not reach revision {newest}; {what}");
+        about.extend(late.subject());
+    } else if let (Phase::Lapsing(_), Some(lease)) = (phase, overdue_lease(cluster)) {
+        what = format!("lease {} remains; {what}", lease.0);
+        about.push(subjects::lease(lease));
+    }
+    if let (Phase::Settling(_), Some(left)) = (phase, leaks::find_leak(cluster, workloads)) {
+        return Violation { what: format!("{}; {what}", left.what), ..left };
+    }
+    let unlisted = lifecycle::unlisted(cluster);
+    if !unlisted.is_empty() {
+        what = format!("{what}; URLs not published: {}", unlisted.join(", "));
+    }
+    Violation::new(phase.invariant(), what).about(about)
 }
 
 fn deadline(cluster: &Cluster) -> Micros {
@@ -218,12 +224,12 @@ fn resume_time(cluster: &Cluster) -> Micros {
     if settings.has_peer_streams() && has_stopped { time } else { 0 }
 }
 
-/// Whether all leases that should have expired are gone.
-fn have_leases_expired(cluster: &Cluster) -> bool {
+/// Returns a lease that must expire before the run can end.
+fn overdue_lease(cluster: &Cluster) -> Option<LeaseId> {
     let stores = cluster.in_service().filter_map(|host| host.store());
     let mut leases = stores.flat_map(|store| store.leases());
     let checked = (cluster.plan.settings.expiry_check_ttl > 0).then_some(LONG_LEASE);
-    leases.all(|(id, span)| span.ttl > LONG_TTL && Some(id) != checked)
+    leases.find(|(id, span)| span.ttl <= LONG_TTL || Some(*id) == checked).map(|(id, _)| id)
 }
 
 /// Whether every member has applied the whole log, and has no pending requests.
@@ -257,8 +263,9 @@ fn check_watch_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
         cluster.timeline.revision_when_healthy.unwrap_or(0),
         since,
     ) {
-        Some(what) => {
-            Violation::of(Invariant::WatchProgress, format!("no progress notification for {what}"))
+        Some(watcher) => {
+            let what = format!("no progress notification for {watcher}");
+            Err(Violation::new(Invariant::WatchProgress, what).about(watcher.subject()))
         }
         None => Ok(()),
     }
@@ -271,7 +278,11 @@ fn compare_stores(cluster: &mut Cluster, checker: &mut dyn Checker) -> Check {
         .filter_map(|host| host.store())
         .map(|store| (store.state_hash(), store.full_hash()))
         .collect();
-    cluster.log(format_args!("equal? {hashes:016x?}"));
+    let (state, full) = hashes.first().copied().unwrap_or_default();
+    cluster.out.trace.add(cluster.now, &[state, full], || {
+        let text = format!("equal? {hashes:016x?}");
+        quorate_timeline::Event::new(Lane::Outside, Kind::Other(Category::Checks), text)
+    });
     if hashes.windows(2).any(|pair| pair[0] != pair[1]) {
         let members = (1..).zip(&cluster.hosts).filter(|(_, host)| host.store().is_some());
         let list: Vec<String> = members

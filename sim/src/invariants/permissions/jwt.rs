@@ -8,10 +8,10 @@ use quorate_core::router::Response;
 use super::users::Users;
 use super::{Permissions, access_denial, of_range};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::{Cluster, Name};
-use crate::invariants::wording;
 use crate::plan;
 use crate::workloads::tokens::signed_read;
 

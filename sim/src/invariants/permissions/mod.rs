@@ -31,12 +31,12 @@ use super::reference::held_responses;
 use crate::base::counters::Counter;
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker, ClientCall};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::invariants::wording;
 
 /// A model of users and roles, built from the Raft log.
 #[derive(Debug, Default)]

@@ -13,10 +13,10 @@ use super::Permissions;
 use super::users::Users;
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::{Cluster, Name};
-use crate::invariants::wording;
 use crate::workloads::auth_queries::{self, ROOT};
 
 /// The content of a response, in a canonical order.

@@ -16,7 +16,7 @@ use quorate_core::store::{Store, Target};
 use super::users::{Access, Users};
 use super::{access_denial, key_access, of_delete, of_put, of_range, of_txn, range_access};
 use crate::base::keyed_rng::KeyedRng;
-use crate::invariants::wording;
+use crate::base::wording;
 use crate::plan::Name;
 use crate::workloads::clients::requests::key_name;
 

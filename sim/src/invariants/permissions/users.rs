@@ -10,7 +10,7 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::{Login, RequestError};
 use quorate_core::store::Store;
 
-use crate::invariants::wording;
+use crate::base::wording;
 use crate::workloads::auth_queries::ROOT;
 
 /// Users and roles, as of some entry.

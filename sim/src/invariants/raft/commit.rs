@@ -1,12 +1,14 @@
 //! The cluster's single committed log, and the rules for extending it.
 
 use quorate_core::types::{Index, NodeId, Term};
+use quorate_timeline::Subject;
 
 use super::{Check, RaftChecker, Turn, index_of};
 use crate::base::spec;
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::log_model::EntryDigest;
-use crate::invariants::wording;
 
 /// One entry of the committed log.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +30,8 @@ impl RaftChecker {
             let Some(digest) = self.members[member].requested.at(index) else {
                 let what =
                     format!("n{} commits entry {index}, which is not in its log", member + 1);
-                return Violation::of(Invariant::AppliedIsCommitted, what);
+                return Err(Violation::new(Invariant::AppliedIsCommitted, what)
+                    .about([subjects::index(index), Subject::Member(member)]));
             };
             self.commit(member, index, digest, turn)?;
         }
@@ -43,7 +46,8 @@ impl RaftChecker {
                 "n{} leads term {term} and commits entry {commit}@{own} of an older term",
                 member + 1
             );
-            return Violation::of(Invariant::CommitRule, what);
+            return Err(Violation::new(Invariant::CommitRule, what)
+                .about([subjects::index(commit), Subject::Member(member)]));
         }
         Ok(())
     }
@@ -61,7 +65,8 @@ impl RaftChecker {
                 known.digest.term,
                 known.commit_term
             );
-            return Violation::of(Invariant::StateMachineSafety, what);
+            return Err(Violation::new(Invariant::StateMachineSafety, what)
+                .about([subjects::index(index), Subject::Member(member)]));
         }
         self.committed.push(Committed { digest, commit_term: turn.after.term });
         self.check_quorum(member, (index, digest.term), turn)?;
@@ -86,6 +91,7 @@ impl RaftChecker {
             wording::members(holders),
             wording::voters(configuration)
         );
-        Violation::of(Invariant::Durability, what)
+        Err(Violation::new(Invariant::Durability, what)
+            .about([subjects::index(index), Subject::Member(member)]))
     }
 }

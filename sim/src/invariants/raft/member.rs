@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_core::member::View;
 use quorate_core::raft::{Custom, Entry, Envelope, Message};
 use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
+use quorate_timeline::Subject;
 
 use super::{Check, Turn};
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::log_model::{LogModel, LogWrite};
-use crate::invariants::wording;
 
 /// What the Raft checker knows of a member. It survives a crash, as the disk does.
 #[derive(Debug)]
@@ -80,7 +82,8 @@ impl MemberModel {
                 self.durable.hard,
                 self.durable.last()
             );
-            return Violation::of(Invariant::Durability, what);
+            return Err(Violation::new(Invariant::Durability, what)
+                .about([subjects::index(self.durable.last()), Subject::Member(self.member)]));
         }
         self.check_lost_ack(recovered, promised)
     }
@@ -100,7 +103,8 @@ impl MemberModel {
                      that it acknowledged entry {lost_ack}",
                     show_loss(promised)
                 );
-                Violation::of(Invariant::Durability, what)
+                Err(Violation::new(Invariant::Durability, what)
+                    .about([subjects::entry(lost_ack), Subject::Member(self.member)]))
             }
             None => Ok(()),
         }
@@ -137,7 +141,8 @@ impl MemberModel {
             show_loss(promised),
             self.durable.hard
         );
-        Violation::of(Invariant::Durability, what)
+        Err(Violation::new(Invariant::Durability, what)
+            .about([subjects::entry(last), Subject::Member(self.member)]))
     }
 
     /// Whether the predicate holds for the durable log plus some prefix of the pending writes.
@@ -307,7 +312,8 @@ impl MemberModel {
                  {durable}",
                 after.durable
             );
-            return Violation::of(Invariant::Durability, what);
+            return Err(Violation::new(Invariant::Durability, what)
+                .about([subjects::index(after.durable), Subject::Member(self.member)]));
         }
         if after.applied > after.commit {
             let what = format!(

@@ -24,15 +24,17 @@ use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::requester_of;
 use quorate_core::types::{HardState, Index, LogId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::Write;
+use quorate_timeline::Subject;
 
 use crate::base::fast_map::FastMap;
 use crate::base::ids::index_of;
 use crate::base::spec;
+use crate::base::subjects;
 use crate::base::time::{SECOND, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::log_model::{EntryDigest, LogModel, LogWrite};
 use crate::cluster::raft_model::{RaftModel, State, Turn};
-use crate::invariants::wording;
 use crate::plan::Settings;
 use commit::Committed;
 use contact::Contact;
@@ -113,7 +115,8 @@ impl RaftChecker {
             member + 1,
             self.committed.len()
         );
-        Violation::of(Invariant::StateMachineSafety, what)
+        Err(Violation::new(Invariant::StateMachineSafety, what)
+            .about([subjects::index(snapshot.index), Subject::Member(member)]))
     }
 
     fn check_applied_once(&mut self, n: usize, entry: &Entry) -> Check {
@@ -124,7 +127,11 @@ impl RaftChecker {
                 "n{n} applies request {id} at entry {}, and already did at entry {first_index}",
                 entry.index
             );
-            return Violation::of(Invariant::AppliedOnce, what);
+            return Err(Violation::new(Invariant::AppliedOnce, what).about([
+                subjects::request(id),
+                subjects::index(entry.index),
+                subjects::index(first_index),
+            ]));
         }
         Ok(())
     }
@@ -144,7 +151,8 @@ impl RaftChecker {
                 member + 1,
                 digest.term
             );
-            return Violation::of(Invariant::LogMatching, what);
+            return Err(Violation::new(Invariant::LogMatching, what)
+                .about([subjects::index(Index(index)), Subject::Member(member)]));
         };
         let known = *self.entries.entry((index, digest.term.0)).or_insert((digest.hash, prev));
         if known == (digest.hash, prev) {
@@ -158,7 +166,11 @@ impl RaftChecker {
             digest.term,
             known.1
         );
-        Violation::of(Invariant::LogMatching, what)
+        Err(Violation::new(Invariant::LogMatching, what).about([
+            subjects::index(Index(index)),
+            subjects::index(Index(index - 1)),
+            Subject::Member(member),
+        ]))
     }
 
     fn on_election(&mut self, member: usize, term: Term, commit: Index) -> Check {
@@ -166,7 +178,8 @@ impl RaftChecker {
         let leader = *self.leaders.entry(term).or_insert(member);
         if leader != member {
             let what = format!("n{n} leads term {term}, and so does n{}", leader + 1);
-            return Violation::of(Invariant::ElectionSafety, what);
+            return Err(Violation::new(Invariant::ElectionSafety, what)
+                .about([Subject::Member(member), Subject::Member(leader)]));
         }
         let id = NodeId(n as u64);
         if self.members[member].durable_vote(term) != Some(id) {
@@ -204,7 +217,8 @@ impl RaftChecker {
                 "n{n} leads term {term} without entry {index}@{}, committed in term {}",
                 entry.digest.term, entry.commit_term
             );
-            return Violation::of(Invariant::LeaderCompleteness, what);
+            return Err(Violation::new(Invariant::LeaderCompleteness, what)
+                .about([subjects::index(index), Subject::Member(member)]));
         }
         Ok(())
     }
@@ -222,7 +236,8 @@ impl RaftChecker {
                     "entry {} makes n{node} a voter before it has any entries",
                     entry.index
                 );
-                return Violation::of(Invariant::Membership, what);
+                return Err(Violation::new(Invariant::Membership, what)
+                    .about([subjects::index(entry.index), subjects::node(node)]));
             }
         }
         Ok(())
@@ -422,7 +437,8 @@ impl RaftModel for RaftChecker {
                     entry.index,
                     self.committed.len()
                 );
-                Violation::of(Invariant::AppliedIsCommitted, what)
+                Err(Violation::new(Invariant::AppliedIsCommitted, what)
+                    .about([subjects::index(entry.index), Subject::Member(member)]))
             }
             Some(committed) if committed.digest != EntryDigest::of(entry) => {
                 let expected = committed.digest.term;
@@ -431,7 +447,8 @@ impl RaftModel for RaftChecker {
                      committed there, of term {expected}",
                     entry.index, entry.term
                 );
-                Violation::of(Invariant::StateMachineSafety, what)
+                Err(Violation::new(Invariant::StateMachineSafety, what)
+                    .about([subjects::index(entry.index), Subject::Member(member)]))
             }
             Some(_) => Ok(()),
         }

@@ -1,9 +1,11 @@
 //! Stores that have applied the same entries are equal.
 
 use quorate_core::types::Index;
+use quorate_timeline::Subject;
 
 use super::Check;
 use crate::base::fast_map::FastMap;
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::State;
 
@@ -52,5 +54,5 @@ fn check_equal(
         "after entry {index}, n{n} has {state}; expected {known}, as when that entry was first \
          applied"
     );
-    Violation::of(invariant, what)
+    Err(Violation::new(invariant, what).about([subjects::index(index), Subject::Member(member)]))
 }

@@ -14,7 +14,7 @@ use quorate_core::wal::Write;
 use super::{Check, Committed, MemberModel, Turn};
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
-use crate::invariants::wording;
+use crate::base::wording;
 
 /// All configurations that were ever written.
 #[derive(Debug, Default)]

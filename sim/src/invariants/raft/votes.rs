@@ -14,8 +14,9 @@ use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::{LogId, NodeId, Term};
 
 use super::Check;
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
-use crate::invariants::wording;
+use crate::base::wording;
 
 /// The most recent last entry in each candidate's vote requests, per term.
 #[derive(Debug, Default)]
@@ -46,6 +47,6 @@ impl Candidacies {
             "{}, but the candidate lacks entry {lost_ack}, which n{from} acknowledged and then lost",
             wording::sends(envelope)
         );
-        Violation::of(Invariant::LeaderCompleteness, what)
+        Err(Violation::new(Invariant::LeaderCompleteness, what).about([subjects::entry(lost_ack)]))
     }
 }

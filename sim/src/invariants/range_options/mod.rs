@@ -19,11 +19,11 @@ use quorate_core::store::{InParts, Step};
 
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::invariants::wording;
 
 /// The pending reads, by call number.
 #[derive(Debug, Default)]

@@ -20,10 +20,10 @@ use crate::base::counters::Counter;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::Check;
 use crate::cluster::{Cluster, archiver, v2_expiry};
 use crate::env::bucket::wall_clock;
-use crate::invariants::wording;
 
 /// The time between two restores.
 const INTERVAL: Micros = 400 * MILLI;

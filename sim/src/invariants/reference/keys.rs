@@ -10,7 +10,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::store::{Record, Written};
 
-use crate::invariants::wording;
+use crate::base::wording;
 
 /// All key-values, with their full history.
 #[derive(Debug)]

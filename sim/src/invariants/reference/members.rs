@@ -7,7 +7,7 @@ use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::wire::{MemberChange, Publish, Voters};
 
-use crate::invariants::wording;
+use crate::base::wording;
 
 /// The current and the removed members.
 #[derive(Debug, Default)]

@@ -25,18 +25,21 @@ use quorate_core::raft::Entry;
 use quorate_core::request::RequestOutcome;
 use quorate_core::store::{AppliedStep, Effects, Fact, Span, Store};
 use quorate_core::types::{Index, LeaseId, LogId, RequestId, Seconds, Term};
+use quorate_timeline::Subject;
 
 use self::archive::{Restores, State};
 use self::keys::Keys;
 use self::members::Members;
 use super::permissions::is_denial;
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::archiver::{self, ArchiveEvent};
 use crate::cluster::call_outcomes::without_reads;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::slow_readers::SlowRead;
 use crate::cluster::{Cluster, Name};
-use crate::invariants::{results, wording};
+use crate::invariants::results;
 
 /// The reference model of the state machine.
 #[derive(Debug, Default)]
@@ -115,7 +118,9 @@ impl Reference {
         self.is_downgrading = store.version().target.is_some();
         if let Some(what) = difference {
             let what = format!("applying entry {index}, {}: {what}", wording::brief(action));
-            self.defer_violation(Violation::new(Invariant::EntryEffects, what));
+            self.defer_violation(
+                Violation::new(Invariant::EntryEffects, what).about([subjects::entry(entry)]),
+            );
         }
     }
 
@@ -344,8 +349,10 @@ impl Checker for Reference {
         }
         self.reload_sometimes(cluster, member, entry.index.0);
         if was_right {
-            self.first_violation =
-                self.first_violation.take().map(|violation| violation.at(cluster.now));
+            self.first_violation = self
+                .first_violation
+                .take()
+                .map(|it| it.at(cluster.now).about([Subject::Member(member)]));
         }
         Ok(())
     }
@@ -366,7 +373,11 @@ impl Checker for Reference {
             let actual = Ok(actual.into_owned());
             if let Some(what) = difference(&Expected::response(expected), Some(&actual)) {
                 let what = format!("applying entry {} at {}: {what}", entry.index, Name(member));
-                self.defer_violation(Violation::new(Invariant::EntryEffects, what).at(cluster.now));
+                self.defer_violation(
+                    Violation::new(Invariant::EntryEffects, what)
+                        .about([subjects::entry(entry.id()), Subject::Member(member)])
+                        .at(cluster.now),
+                );
             }
         }
         Ok(())

@@ -4,8 +4,10 @@
 //! restart. A hash of the rows would not show a difference between the two.
 
 use quorate_core::store::{Loader, Reader, Store, blocking};
+use quorate_timeline::Subject;
 
 use super::Reference;
+use crate::base::subjects;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::{CLUSTER, Cluster};
 
@@ -30,7 +32,10 @@ impl Reference {
                 "a snapshot of n{} at entry {index} does not restore the same state: {what}",
                 member + 1
             );
-            self.defer_violation(Violation::new(Invariant::Reload, what));
+            self.defer_violation(
+                Violation::new(Invariant::Reload, what)
+                    .about([subjects::index(store.applied().index), Subject::Member(member)]),
+            );
         }
     }
 }

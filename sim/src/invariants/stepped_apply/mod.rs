@@ -17,9 +17,9 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::store::{Applier, FULL_BATCH_BYTES, Image, Revision, Store, Values};
 
-use super::wording;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::env::archive::History;

@@ -11,11 +11,11 @@ use quorate_core::router::{Response, V2Get, V2Wait};
 use self::model::Model;
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
+use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name, v2_expiry};
-use crate::invariants::wording;
 use crate::workloads::v2::{draw_get, draw_wait};
 
 /// The error codes and messages with which etcd 3.4 rejects changes.

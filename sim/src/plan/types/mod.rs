@@ -19,6 +19,7 @@ pub(crate) use settings::Setting;
 pub use settings::{AvailabilityCheck, Limit, NetworkModel, Settings};
 pub use users::{Access, Name, UserChange};
 
+use crate::base::engine::Engine;
 use crate::base::time::{MILLI, Micros};
 
 /// The time between a response and the same client's next put.
@@ -201,6 +202,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns the engine that it names, or else the faster one.
+    #[must_use]
+    pub fn engine(&self) -> Engine {
+        self.settings.engine.unwrap_or(Engine::Raw)
+    }
+
     /// Whether a quota, an operator or a full disk can raise an alarm.
     pub(crate) fn has_alarms(&self) -> bool {
         let fills_disk = |fault: &Fault| matches!(fault.what.action(), FaultKind::LowDiskSpace(_));

@@ -12,6 +12,7 @@ use super::domain::{
 };
 use super::ignored::{Checks, Ignored};
 use super::words;
+use crate::base::engine::Engine;
 use crate::base::time::{MILLI, Micros, SECOND, TICK};
 
 /// Describes one field of [`Settings`], for code that treats all of them alike.
@@ -72,6 +73,9 @@ settings! {
     "Cluster" {
         /// Seed of every random decision in the run.
         seed: u64 = 1, ANY;
+        /// The engine that runs the plan. With `any`, a replay shows the one on which it fails.
+        /// `ENGINE=` takes precedence.
+        engine: Option<Engine> = None, OneOf(&[None, Some(Engine::Raw), Some(Engine::Madsim)], |it| it.map_or("any", Engine::name));
         /// Initial members, numbered from 1.
         members: u64 = 3, Number(1..=7);
         /// Further machines that `members N add` can add. At most 9 machines in total.
@@ -332,6 +336,9 @@ settings! {
         /// Skips these checks and the small worlds, so that a run continues to the damage that the
         /// rule prevents. `IGNORE=` sets it.
         ignore: Ignored = Ignored::NONE, Checks;
+        /// After `duration`, the faults end and the cluster must recover. Without this check, the run
+        /// ends there.
+        recovery_check: bool = true, Switch;
         /// Once there is a leader, every valid request must succeed.
         /// Only for plans without faults.
         require_success: bool = false, Switch;

@@ -25,7 +25,7 @@ use madsim::time::{TimeHandle, sleep};
 use crate::base::time::{MILLI, Micros};
 use crate::plan::Actor;
 use crate::run::Outcome;
-use crate::run::world::{Event, Location, ProcessChange, World};
+use crate::run::world::{Location, ProcessChange, Step, World};
 
 /// Events due within this time run without a sleep, which would overshoot.
 const SOON: Micros = MILLI / 2;
@@ -34,7 +34,7 @@ const SOON: Micros = MILLI / 2;
 struct Scheduled {
     at: Micros,
     number: u64,
-    event: Event,
+    step: Step,
 }
 
 impl Scheduled {
@@ -141,13 +141,13 @@ impl Runner {
     async fn work(self: Arc<Self>, queue: Shared<Queue>) {
         loop {
             let due = next(&queue).await;
-            self.clone().turn(due.at, due.event);
+            self.clone().turn(due.at, due.step);
         }
     }
 
-    fn turn(self: Arc<Self>, at: Micros, event: Event) {
+    fn turn(self: Arc<Self>, at: Micros, step: Step) {
         if let Some(world) = lock(&self.world).as_mut() {
-            world.turn(at.max(now()), event);
+            world.turn(at.max(now()), step);
         }
         self.dispatch();
     }
@@ -157,11 +157,11 @@ impl Runner {
         let mut guard = lock(&self.world);
         let Some(world) = guard.as_mut() else { return };
         let changes: Vec<ProcessChange> = world.take_changes().collect();
-        let scheduled: Vec<(Micros, Event)> = world.take_scheduled().collect();
+        let scheduled: Vec<(Micros, Step)> = world.take_scheduled().collect();
         let over = world.is_over();
         drop(guard);
         changes.into_iter().for_each(|change| self.change(change));
-        scheduled.into_iter().for_each(|(at, event)| self.clone().route(at, event));
+        scheduled.into_iter().for_each(|(at, step)| self.clone().route(at, step));
         if over && let Some(waker) = lock(&self.over).take() {
             waker.wake();
         }
@@ -179,14 +179,14 @@ impl Runner {
         }
     }
 
-    fn route(self: Arc<Self>, at: Micros, event: Event) {
+    fn route(self: Arc<Self>, at: Micros, step: Step) {
         let number = {
             let mut number = lock(&self.number);
             *number += 1;
             *number
         };
-        let location = event.location();
-        let due = Scheduled { at, number, event };
+        let location = step.event.location();
+        let due = Scheduled { at, number, step };
         match location {
             Location::Actor(member, actor) => push(&self.actors[member][actor as usize], due),
             Location::Client(client) => push(&self.clients[client], due),
@@ -195,7 +195,7 @@ impl Runner {
                 let runner = self.clone();
                 self.wire.spawn(async move {
                     wait_until(at).await;
-                    runner.turn(at, due.event);
+                    runner.turn(at, due.step);
                 });
             }
         }

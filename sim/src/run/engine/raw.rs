@@ -2,7 +2,7 @@
 
 use crate::base::time::Micros;
 use crate::run::Outcome;
-use crate::run::world::{Event, World};
+use crate::run::world::{Step, World};
 
 /// Runs a world until there is a verdict.
 #[must_use]
@@ -18,7 +18,7 @@ pub struct Steps {
     /// Sorted so that the next event is last. New events are usually due soon, which makes
     /// insertion cheaper than in a heap.
     waiting: Vec<Due>,
-    events: Vec<Option<Event>>,
+    events: Vec<Option<Step>>,
     free: Vec<usize>,
     number: u64,
 }

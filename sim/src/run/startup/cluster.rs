@@ -18,10 +18,11 @@ use super::connections;
 use super::machine::{Machine, Process, Role};
 use super::member::Member;
 use super::plan::{MACHINES, StartupPlan};
+use crate::base::time::SECOND;
 use crate::base::time::{Micros, TICK};
-use crate::base::trace::{Reader, Trace};
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
+use crate::run::Narrator;
 
 /// When the kernel closes a silent connection. That is later than the 3 s after which heartbeats
 /// and probes time out, so that both timeouts are exercised.
@@ -43,11 +44,11 @@ pub(super) struct Cluster {
     /// The number of connections so far.
     pub accepted: u64,
     pub now: Micros,
-    trace: Trace,
+    reader: Option<Narrator>,
 }
 
 impl Cluster {
-    pub(crate) fn new(plan: &StartupPlan, reader: Option<Reader>) -> Self {
+    pub(crate) fn new(plan: &StartupPlan, reader: Option<Narrator>) -> Self {
         Self {
             machines: (0..2 * MACHINES).map(|index| Machine::new(index, plan.seed)).collect(),
             acknowledged: Vec::new(),
@@ -56,12 +57,12 @@ impl Cluster {
             stalled: None,
             accepted: 0,
             now: 0,
-            trace: Trace::new(reader),
+            reader,
         }
     }
 
     pub(crate) fn log(&mut self, line: fmt::Arguments<'_>) {
-        self.trace.event(self.now, line);
+        narrate(&mut self.reader, self.now, line);
     }
 
     pub(crate) fn pass(&mut self, ticks: u64) -> Check {
@@ -136,7 +137,7 @@ impl Cluster {
             peers.filter_map(|it| RunningCluster::of(it.identity.cluster, &it.store)).collect();
         let running = (0..MACHINES).filter_map(|to| Some((to, self.report(at, to)?))).collect();
         self.machines[at].continue_startup(&reports, &running, &mut |line| {
-            self.trace.event(self.now, format_args!("n{} {line}", at + 1));
+            narrate(&mut self.reader, self.now, format_args!("n{} {line}", at + 1));
         });
     }
 
@@ -266,5 +267,11 @@ impl Cluster {
             }
             (Role::Stale | Role::Outsider, _) => Ok(()),
         }
+    }
+}
+
+fn narrate(reader: &mut Option<Narrator>, now: Micros, line: fmt::Arguments<'_>) {
+    if let Some(reader) = reader {
+        reader(&format!("{:>4}.{:06} {line}", now / SECOND, now % SECOND));
     }
 }

@@ -39,8 +39,8 @@ pub use text::ParseError;
 
 use crate::base::ddmin::ddmin;
 use crate::base::panics;
-use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
+use crate::run::Narrator;
 use operator::Operator;
 
 impl StartupPlan {
@@ -48,9 +48,8 @@ impl StartupPlan {
     ///
     /// # Errors
     /// An invariant does not hold.
-    pub fn run(&self, reader: Option<Reader>) -> Result<(), Violation> {
-        panics::catch(|| Operator::run(self, reader))
-            .unwrap_or_else(|panic| Violation::of(Invariant::Assertion, panic))
+    pub fn run(&self, reader: Option<Narrator>) -> Result<(), Violation> {
+        panics::catch_assertion(|| Operator::run(self, reader))?
     }
 
     /// Removes the steps that are not needed to violate `invariant`.

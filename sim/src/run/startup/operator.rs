@@ -24,9 +24,9 @@ use super::settling::{Pending, contains};
 use super::stale::{StaleStart, check_stays_rejected};
 use super::validation::Outline;
 use crate::base::ids::id;
-use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
+use crate::run::Narrator;
 
 /// Ticks after which members without a quorum know no leader.
 const LEADER_LOSS: u64 = 100;
@@ -63,7 +63,7 @@ struct DirectoryCopy {
 }
 
 impl Operator {
-    pub(crate) fn run(plan: &StartupPlan, reader: Option<Reader>) -> Check {
+    pub(crate) fn run(plan: &StartupPlan, reader: Option<Narrator>) -> Check {
         let mut operator = Self {
             cluster: Cluster::new(plan, reader),
             random: Random::new(plan.seed),

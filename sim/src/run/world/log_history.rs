@@ -2,29 +2,29 @@
 //!
 //! It is recorded only if the trace has a reader, and does not affect the run.
 
-use quorate_core::raft::RoleKind;
 use quorate_core::types::{Index, LogId};
 use quorate_timeline::{Change, Log};
 
 use crate::cluster::Cluster;
+use crate::cluster::events::raft::role_name;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogHistory {
-    /// The number of trace lines up to each change, and its member.
+    /// The number of the event with each change, and its member.
     pub changes: Vec<(u64, usize, Change)>,
     /// The latest logs.
     pub logs: Vec<Log>,
 }
 
 impl LogHistory {
-    /// Records the changes of an event, as of its first line in the trace.
-    pub(crate) fn observe(&mut self, cluster: &Cluster, earlier_lines: u64) {
-        let lines = cluster.out.trace.lines().min(earlier_lines + 1);
+    /// Records the changes of a step, as of its first event in the trace.
+    pub(crate) fn observe(&mut self, cluster: &Cluster, earlier_events: u64) {
+        let number = cluster.out.trace.last_number().min(earlier_events + 1);
         self.logs.resize_with(cluster.hosts.len(), Log::default);
         for (member, log) in self.logs.iter_mut().enumerate() {
             if let Some(change) = change(cluster, member, log) {
                 log.apply(&change);
-                self.changes.push((lines, member, change));
+                self.changes.push((number, member, change));
             }
         }
     }
@@ -36,10 +36,7 @@ fn change(cluster: &Cluster, member: usize, before: &Log) -> Option<Change> {
         None if host.is_spare => "spare",
         None if host.retired => "removed",
         None => "down",
-        Some(RoleKind::Follower) => "follower",
-        Some(RoleKind::PreCandidate) => "pre-candidate",
-        Some(RoleKind::Candidate) => "candidate",
-        Some(RoleKind::Leader) => "leader",
+        Some(role) => role_name(role),
     };
     // A member that is down keeps its last commit index, which explains what it has applied.
     let commit = host.view().map_or(before.commit, |view| view.commit.0);

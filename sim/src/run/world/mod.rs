@@ -9,25 +9,29 @@
 //! *when* they happen. So the same world runs on a plain event queue and on an asynchronous runtime
 //! with virtual time. A turn depends only on the world, the event and the given time.
 
+#[cfg(not(target_family = "wasm"))]
+pub(crate) mod inspection;
 mod log_history;
 mod member_state;
 #[cfg(not(target_family = "wasm"))]
 pub mod session;
 
-use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_checks::history::{self, Healthy, History, Operation, Record};
+use quorate_timeline::{Category, InFlight, Kind, Lane};
 
 use crate::base::bug::Bug;
 use crate::base::counters::{Counter, Counters};
-use crate::base::panics::panic_message;
+use crate::base::panics;
 use crate::base::time::{Micros, SECOND};
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::watchdog;
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::events::waiting;
 use crate::cluster::hooks::Hooks;
+use crate::cluster::streams::Frame;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{
     Cluster, admission, archiver, boot, consensus, corruption_check, links, passwords, process,
@@ -41,7 +45,7 @@ use crate::plan::{Moment, Plan};
 use crate::run::{Outcome, Unused};
 use crate::workloads::{self, Workloads};
 
-pub use crate::cluster::event::{Event, Location, ProcessChange};
+pub use crate::cluster::event::{Event, Location, ProcessChange, Step};
 pub use crate::cluster::fields::Fields;
 pub use crate::cluster::reply::Reply;
 pub(crate) use log_history::LogHistory;
@@ -49,6 +53,8 @@ pub use member_state::{ElectionTimer, Look, RaftState};
 
 /// How long a run may take after its faults, in virtual time.
 const GRACE: Micros = 120 * SECOND;
+/// A run that takes this many steps without any time passing is in a loop.
+const MAX_STEPS_PER_INSTANT: u64 = 200_000;
 
 /// A cluster, and everything that drives and checks it.
 pub struct World {
@@ -58,12 +64,17 @@ pub struct World {
     liveness: Liveness,
     invariants: Box<dyn Checker + Send>,
     logs: LogHistory,
+    steps: u64,
+    /// The number of steps when the current instant began.
+    steps_before_now: u64,
+    #[cfg(not(target_family = "wasm"))]
+    inspector: Option<inspection::Inspector>,
 }
 
 impl World {
     /// The cluster of a plan, before its first event.
     #[must_use]
-    pub fn new(mut plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
+    pub fn new(mut plan: Plan, planted: Option<Bug>, reader: Option<Box<dyn Reader>>) -> Self {
         Bug::activate(planted);
         let faults = Faults::new(&mut plan);
         let mut invariants = Box::new(invariants::all(plan.settings.machines()));
@@ -72,27 +83,72 @@ impl World {
         crate::faults::schedule_faults(&mut cluster);
         let workloads = Workloads::start(&mut cluster);
         cluster.schedule_at(cluster.plan.settings.duration, Event::Inspect);
-        let (liveness, logs) = (Liveness::default(), LogHistory::default());
-        Self { cluster, faults, workloads, liveness, invariants, logs }
+        Self {
+            cluster,
+            faults,
+            workloads,
+            liveness: Liveness::default(),
+            invariants,
+            logs: LogHistory::default(),
+            steps: 0,
+            steps_before_now: 0,
+            #[cfg(not(target_family = "wasm"))]
+            inspector: None,
+        }
     }
 
-    /// Handles an event.
-    pub fn turn(&mut self, now: Micros, event: Event) {
+    /// Takes a step.
+    pub fn turn(&mut self, now: Micros, Step { event, cause }: Step) {
         if self.is_over() {
             return;
         }
         watchdog::step();
-        self.cluster.now = now.max(self.cluster.now);
-        let earlier_lines = self.cluster.out.trace.lines();
-        let result = catch_unwind(AssertUnwindSafe(|| self.dispatch(event)));
-        self.cluster.report(result.unwrap_or_else(|panic| Err(assertion(panic.as_ref()))));
-        // An application's session may drop the model of the logs, and keeps only parts of its trace.
-        if self.cluster.out.trace.has_reader() && self.workloads.application.is_none() {
-            self.logs.observe(&self.cluster, earlier_lines);
+        if now > self.cluster.now {
+            self.cluster.now = now;
+            self.steps_before_now = self.steps;
         }
+        self.steps += 1;
+        let earlier_events = self.cluster.out.trace.last_number();
+        if self.cluster.out.trace.has_reader() {
+            self.before_recorded_step(&event, cause);
+        }
+        let result = catch_unwind(AssertUnwindSafe(|| self.dispatch(event)));
+        let has_panicked = result.is_err();
+        self.cluster.report(result.unwrap_or_else(|panic| Err(panics::violation(panic.as_ref()))));
         if self.cluster.now > self.cluster.plan.settings.duration + GRACE {
             let what = format!("the run has not ended {GRACE} us after the faults");
             self.cluster.fail(Violation::new(Invariant::Liveness, what));
+        }
+        // An application's session takes no time for its calls.
+        let is_looping = self.steps - self.steps_before_now > MAX_STEPS_PER_INSTANT;
+        if is_looping && self.workloads.application.is_none() {
+            let what = "steps keep scheduling each other, and no time passes".to_owned();
+            self.cluster.fail(Violation::new(Invariant::Termination, what));
+        }
+        if self.cluster.out.trace.has_reader() {
+            self.after_recorded_step(earlier_events, has_panicked);
+        }
+    }
+
+    fn before_recorded_step(&mut self, event: &Event, cause: Option<u64>) {
+        #[cfg(not(target_family = "wasm"))]
+        if let Some(inspector) = &self.inspector {
+            inspector.before_step(self.steps);
+        }
+        self.cluster.out.trace.begin_step(cause.filter(|_| !event.is_timer()));
+    }
+
+    fn after_recorded_step(&mut self, earlier_events: u64, has_panicked: bool) {
+        if !has_panicked {
+            self.cluster.out.trace.note_input(format_args!(""));
+        }
+        // An application's session may drop the model of the logs, and keeps only parts of its trace.
+        if self.workloads.application.is_none() {
+            self.logs.observe(&self.cluster, earlier_events);
+        }
+        #[cfg(not(target_family = "wasm"))]
+        if let Some(inspector) = &mut self.inspector {
+            inspector.after_step(&mut self.cluster, self.steps, earlier_events);
         }
     }
 
@@ -180,9 +236,12 @@ impl World {
             Event::FaultEnds { index } => {
                 faults.end_fault(cluster, &mut Hooks::new(workloads, checker), index);
             }
+            Event::Inspect if !cluster.plan.settings.recovery_check => {
+                cluster.out.verdict = Some(Ok(()));
+            }
             Event::Inspect => {
                 if cluster.timeline.phase == Phase::Safety {
-                    cluster.log(format_args!("heal"));
+                    cluster.log_outside(Category::Faults, format_args!("heal"));
                     faults.end_all_faults(cluster, &mut Hooks::new(workloads, checker));
                 }
                 liveness.inspect(cluster, workloads, checker)?;
@@ -192,7 +251,7 @@ impl World {
     }
 
     /// The events that were scheduled since the last call.
-    pub fn take_scheduled(&mut self) -> impl Iterator<Item = (Micros, Event)> + '_ {
+    pub fn take_scheduled(&mut self) -> impl Iterator<Item = (Micros, Step)> + '_ {
         self.cluster.out.scheduled.drain(..)
     }
 
@@ -276,8 +335,10 @@ impl World {
             })
             .and_then(|()| check(&mut cluster, history.as_ref().map_err(Clone::clone)?))
             .and_then(|()| invariants.on_close(&cluster));
+        let in_flight =
+            if cluster.out.trace.has_reader() { in_flight(&cluster) } else { Vec::new() };
         if let Err(violation) = &verdict {
-            cluster.log(format_args!("violation of {violation}"));
+            trace_violation(&mut cluster, violation);
         }
         let Cluster { hosts, raft_model, out, now, .. } = cluster;
         let mut counters = out.counters;
@@ -292,11 +353,12 @@ impl World {
             verdict,
             counters,
             hash: out.trace.hash(),
-            lines: out.trace.lines(),
+            length: out.trace.length(),
             simulated: now,
             fields: out.fields,
             unused,
             logs,
+            in_flight,
         }
     }
 
@@ -327,13 +389,47 @@ fn check_history(cluster: &mut Cluster, history: &History) -> Check {
         |record: &[Operation]| cluster.ledger.outcomes.resolve_unknown(record, cluster.now);
     let check =
         || invariants::history::check(history, &cluster.plan, &mut cluster.out.counters, reveal);
-    catch_unwind(AssertUnwindSafe(check)).unwrap_or_else(|panic| Err(assertion(panic.as_ref())))
+    catch_unwind(AssertUnwindSafe(check))
+        .unwrap_or_else(|panic| Err(panics::violation(panic.as_ref())))
 }
 
 fn check_application(cluster: &mut Cluster, history: &History) -> Check {
     invariants::history::check_application(history, &cluster.plan, &mut cluster.out.counters)
 }
 
-fn assertion(panic: &(dyn Any + Send)) -> Violation {
-    Violation::new(Invariant::Assertion, panic_message(panic))
+/// Ends the trace with the violation. Its event also has the subjects of the step that failed.
+fn trace_violation(cluster: &mut Cluster, violation: &Violation) {
+    use Invariant::{Availability, Latency, LeaseExpires, Liveness, NoLeak, WatchReliable};
+    cluster.out.trace.begin_step(None);
+    let mut subjects = violation.subjects.clone();
+    let is_about_progress = matches!(
+        violation.invariant,
+        Liveness | NoLeak | LeaseExpires | WatchReliable | Availability | Latency
+    );
+    // A violation that a history shows may lie long before the end.
+    if is_about_progress && cluster.out.last_event.is_some() && cluster.out.trace.has_reader() {
+        subjects.extend(waiting::show_all(cluster));
+    }
+    subjects.append(&mut cluster.out.context);
+    let cause = cluster.out.last_event.filter(|number| *number > 0);
+    cluster.out.trace.add(cluster.now, &[violation.invariant as u64], || {
+        let text = format!("violation of {violation}");
+        let event = quorate_timeline::Event::new(Lane::Outside, Kind::Violation, text);
+        event.about(subjects).caused_by(cause)
+    });
+}
+
+/// Lists the messages that are still in transit.
+fn in_flight(cluster: &Cluster) -> Vec<InFlight> {
+    let single = |((from, to), sent)| InFlight { from, to, sent: sent..=sent };
+    let mut all = Vec::from_iter(cluster.network.in_transit().map(single));
+    for ((from, to), written) in cluster.streams.frames() {
+        if let Frame::Message(..) = written.frame {
+            all.push(single(((from, to), written.at)));
+        } else if let Frame::Fragment { .. } = written.frame {
+            // Later messages wait behind it.
+            all.push(InFlight { from, to, sent: written.at..=cluster.now });
+        }
+    }
+    all
 }

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use crate::base::bug::Bug;
 use crate::run::simulate_cluster;
-use crate::search::shrink::{self, Budget, Shrunk, Size};
+use crate::search::shrink::{self, Budget, Each, Runner, Shrunk, Supervision};
 use crate::search::sweep::{Failure, Sweep};
 
 pub use seeds::{Seeds, with_recorded_seed};
@@ -103,11 +103,13 @@ impl Hunt {
         self.found_by_expected_invariant() && self.recorded == seed
     }
 
-    /// Shrinks the plan that has found the bug, using the plain event queue rather than madsim.
-    pub fn shrink(&mut self, budget: Budget, on_run: &mut dyn FnMut(u64, Size)) {
+    /// Shrinks the plan that has found the bug.
+    pub fn shrink(&mut self, budget: Budget, runner: &mut dyn Runner, each: Each<'_>) {
         let Some(failure) = &self.caught else { return };
-        let plan = failure.plan();
-        self.shrunk = shrink::shrink(plan, Some(self.bug), budget, on_run);
+        let (mut plan, planted) = (failure.plan(), Some(self.bug));
+        plan.settings.engine = Some(failure.engine);
+        let original = runner.run(&plan, planted, Supervision::FIRST);
+        self.shrunk = shrink::shrink(plan, planted, &original, budget, runner, each);
     }
 }
 

@@ -19,6 +19,7 @@ use crate::plan::domain::{Domain as _, TIME};
 use crate::plan::text::parser::Source;
 use crate::plan::text::{HEADER, Parsed};
 use crate::plan::{Actor, Ignored, upgrade};
+use crate::run::Engine;
 use crate::run::engine::raw::Steps;
 use crate::run::world::World;
 use crate::search::watch_plan;
@@ -43,6 +44,9 @@ impl Setup {
             Parsed::from_statements(&upgraded.statements).map_err(|error| error.to_string())?;
         if let Some(first) = parsed.problems.into_iter().next() {
             return Err(first);
+        }
+        if parsed.plan.engine() != Engine::Raw {
+            return Err("an experiment runs on the raw engine; remove the `engine` line".to_owned());
         }
         let period = start..parsed.plan.settings.duration;
         if period.is_empty() {

@@ -13,7 +13,7 @@ use quorate_core::random::Random;
 
 use super::{SEED_LIMIT, Search};
 use crate::base::bug::Bug;
-use crate::base::cpu_time::cpu_time;
+use crate::base::usage::Usage;
 use crate::run::Engine;
 use crate::search::bugs::median;
 use crate::search::shrink::Budget;
@@ -37,8 +37,8 @@ pub struct Comparison {
 pub struct Cost {
     /// The runs until the bug was found, or the limit.
     pub runs: u64,
-    /// The CPU time, or `None` if the platform does not report it.
-    pub time: Option<Duration>,
+    /// The CPU time.
+    pub time: Duration,
 }
 
 /// A search strategy.
@@ -65,14 +65,14 @@ impl Comparison {
 
     /// Hunts a bug several times.
     pub fn hunt(&self, bug: Bug, strategy: Way, each: &(impl Fn() + Sync)) -> Cost {
-        let (mut random, before) = (Random::new(self.seed), cpu_time());
+        let (mut random, before) = (Random::new(self.seed), Usage::now());
         let starts: Vec<u64> = (0..self.times).map(|_| random.below(SEED_LIMIT)).collect();
         let runs = starts.into_iter().map(|start| match strategy {
             Way::Random => self.draw(bug, start, each),
             Way::Guided => self.search(bug, start, each),
         });
         let runs = median(runs.collect()).unwrap_or_default();
-        let time = before.and_then(|before| cpu_time()?.checked_sub(before));
+        let time = Usage::now().cpu_time - before.cpu_time;
         Cost { runs, time }
     }
 
@@ -96,17 +96,13 @@ impl Cost {
     #[must_use]
     pub fn median(all: &[Self]) -> Self {
         let runs = median(all.iter().map(|cost| cost.runs).collect()).unwrap_or_default();
-        let time = median(all.iter().filter_map(|cost| cost.time).collect());
+        let time = median(all.iter().map(|cost| cost.time).collect()).unwrap_or_default();
         Self { runs, time }
     }
 }
 
 impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>6}", self.runs)?;
-        match self.time {
-            Some(time) => write!(f, " {:>6.0} s", time.as_secs_f64()),
-            None => write!(f, " {:>8}", "-"),
-        }
+        write!(f, "{:>6} {:>6.0} s", self.runs, self.time.as_secs_f64())
     }
 }

@@ -11,6 +11,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use quorate_timeline::{Event, Lane};
+
 use crate::base::bug::Bug;
 use crate::base::counters::Counter;
 use crate::base::keyed_rng::fold;
@@ -30,8 +32,8 @@ const WORDS: usize = 5;
 pub fn reach(plan: Plan, planted: Option<Bug>) -> (Outcome, BTreeSet<Feature>) {
     let reached = Arc::new(Mutex::new(BTreeSet::new()));
     let lines = Arc::clone(&reached);
-    let reader = move |line: &str| {
-        if let Some(feature) = feature(line) {
+    let reader = move |event: Event| {
+        if let Some(feature) = feature(&event) {
             lines.lock().unwrap_or_else(PoisonError::into_inner).insert(feature);
         }
     };
@@ -43,14 +45,14 @@ pub fn reach(plan: Plan, planted: Option<Bug>) -> (Outcome, BTreeSet<Feature>) {
     (outcome, reached)
 }
 
-/// Returns the feature of a trace line, or `None` for a client's line.
-fn feature(line: &str) -> Option<Feature> {
-    let (_, what) = line.trim_start().split_once(' ')?;
-    if what.starts_with('c') {
+/// Returns the feature of an event, or `None` for a client's.
+fn feature(event: &Event) -> Option<Feature> {
+    if matches!(event.lane, Lane::Client(_)) {
         return None;
     }
     let mut hash = 0;
-    let words = what.split(' ').filter(|word| !word.bytes().any(|byte| byte.is_ascii_digit()));
+    let words =
+        event.text.split(' ').filter(|word| !word.bytes().any(|byte| byte.is_ascii_digit()));
     for word in words.take(WORDS) {
         hash = fold(word.as_bytes()) ^ u64::rotate_left(hash, 5);
     }

@@ -90,7 +90,8 @@ impl Finding {
         let (origin, bug) = (Origin::File(file.clone()), bug_variable(planted));
         let (file, violation) = (file.display(), &self.violation);
         let mut report = format!(
-            "plan {file}, engine raw: {violation}\n  replay: make sim {origin} ENGINE=raw{bug}"
+            "plan {file}: {violation}\n{}  replay: make sim {origin}{bug}",
+            violation.backtrace
         );
         if violation.is_shrinkable() {
             report += &format!("\n  shrink: make shrink {origin}{bug}");

@@ -1,21 +1,38 @@
 //! The `expect` lines of a shrunk plan, which must hold once its bug is fixed.
 
+use super::Trial;
 use crate::base::bug::Bug;
 use crate::base::counters::Counter;
-use crate::plan::{Expect, Fault, FaultKind, Plan, Target, Trigger};
-use crate::run::Outcome;
-use crate::search::replay;
+use crate::plan::{Broken, Expect, Fault, FaultKind, Plan, Target, Trigger};
 
-pub(crate) fn after_fix(plan: &Plan, planted: Option<Bug>, outcome: &Outcome) -> Expect {
-    let mut expect = replay::expectation(plan, planted, outcome);
+/// Expects each counter that is nonzero only because of the faults, and the planted bug's violation.
+/// `trial` is the plan's run, and `run` runs a plan without the bug.
+pub(super) fn after_fix(
+    plan: &Plan,
+    planted: Option<Bug>,
+    trial: &Trial,
+    mut run: impl FnMut(&Plan) -> Trial,
+) -> Expect {
+    let invariant = trial.violation.as_ref().map(|violation| violation.invariant);
+    let broken = planted.zip(invariant).map(|(bug, invariant)| Broken { bug, invariant });
+    let faultless = Plan { faults: Vec::new(), ..plan.clone() };
+    let without = if plan.faults.is_empty() { Trial::default() } else { run(&faultless) };
+    let with = if planted.is_some() { run(plan) } else { trial.clone() };
     // Only a planted bug can be switched off. With a real one, any other count may be its symptom.
     let is_certain = |counter| plan.faults.iter().any(|it| certain_count(it) == Some(counter));
-    expect.at_least.retain(|(counter, _)| planted.is_some() || is_certain(*counter));
-    // A stored plan must expect something, and every run that passes elects a leader.
-    if expect.at_least.is_empty() {
-        expect.at_least.push((Counter::Elections, 1));
+    let mut at_least = Vec::new();
+    for counter in Counter::ALL.iter().copied() {
+        let is_due_to_faults = with.has_reached(counter) && !without.has_reached(counter);
+        if is_due_to_faults && (planted.is_some() || is_certain(counter)) {
+            at_least.push((counter, 1));
+        }
     }
-    expect
+    // A stored plan must expect something, and every run that recovers elects a leader.
+    if at_least.is_empty() && (plan.settings.recovery_check || with.has_reached(Counter::Elections))
+    {
+        at_least.push((Counter::Elections, 1));
+    }
+    Expect { at_least, broken }
 }
 
 /// Returns a counter that this fault raises, whatever the members do.

@@ -5,6 +5,7 @@
 //!   |    each candidate is run: if the same invariant still fails, it is the plan     |
 //!   |    from here on                                                                 |
 //!   +---------------- again, until a round has changed nothing -----------------------+
+//!   then: background work
 //! ```
 //! This works because random decisions are independent of each other (`base/keyed_rng.rs`). Removing one
 //! fault or operation does not change the decisions about the others, so the failure usually
@@ -16,25 +17,37 @@
 //! - With a planted bug, the result passes without that bug.
 //! - The same plan and number of runs give the same result, unless the time limit is reached.
 
+mod background;
 mod expectation;
 mod parts;
 mod settings;
 mod time;
+mod trial;
 mod words;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use crate::base::bug::Bug;
 use crate::base::keyed_rng::fold;
 use crate::base::time::{Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
+use crate::base::watchdog::Limits;
 use crate::plan::Plan;
 use crate::plan::validation::problems;
-use crate::run::Outcome;
-use crate::run::{Engine, simulate_cluster};
-use crate::search::watch_plan;
+
+pub use self::trial::{Runner, Supervision, Trial};
+
+/// A candidate may take this many times as long as the original plan.
+const TIME_FACTOR: u32 = 10;
+/// And at least this long, in CPU time.
+const MIN_TIME: Duration = Duration::from_secs(1);
+/// While a loop is shrunk, each candidate that is adopted uses this much CPU time.
+const LOOP_TIME: Duration = Duration::from_millis(if cfg!(optimized) { 200 } else { 2000 });
+/// A smaller plan is not worth a run that has twice as many events, and this many more.
+const LENGTH_SLACK: u64 = 1000;
 
 /// The limits on shrinking.
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +117,8 @@ pub struct Shrunk {
     pub violation: Option<Violation>,
     /// The size of the original plan.
     pub before: Size,
+    /// The number of events in the original plan's run, and in this one's.
+    pub lengths: (u64, u64),
     /// How many candidates were run.
     pub runs: u64,
     /// How long it took, in real time.
@@ -112,47 +127,70 @@ pub struct Shrunk {
     pub complete: bool,
 }
 
-/// A progress callback, called for each candidate with the number of runs and the size of the
-/// current plan.
-pub type Each<'a> = &'a mut dyn FnMut(u64, Size);
+/// Called after each candidate, with the number of runs and the best plan so far. It can stop the
+/// search.
+pub type Each<'a> = &'a mut dyn FnMut(u64, &Plan) -> ControlFlow<()>;
 
-/// Shrinks a plan whose cluster fails on the raw engine. Returns `None` if the cluster passes.
+/// Shrinks a plan whose cluster has failed in the run `original`. Returns `None` if that run has
+/// passed, or if the plan also fails without the planted bug.
 ///
 /// The small worlds are not run: their failures do not depend on the plan.
-pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) -> Option<Shrunk> {
-    let raw = |plan: &Plan, planted| {
-        let _guard = watch_plan(plan, planted);
-        simulate_cluster(plan.clone(), Engine::Raw, planted, None)
+pub fn shrink(
+    plan: Plan,
+    planted: Option<Bug>,
+    original: &Trial,
+    budget: Budget,
+    runner: &mut dyn Runner,
+    each: Each<'_>,
+) -> Option<Shrunk> {
+    let violation = original.violation.as_ref()?;
+    let time = MIN_TIME.max(original.cpu_time * TIME_FACTOR);
+    let limits = Limits { step: time, run: Some(time), blocked: Some(time * 60) };
+    let plain = Supervision { limits, keeps_events: false };
+    let supervision = if violation.invariant == Invariant::Termination {
+        Supervision { limits: Limits { step: LOOP_TIME, ..limits }, keeps_events: true }
+    } else {
+        plain
     };
-    let violation = raw(&plan, planted).verdict.err()?;
     let mut fails = |candidate: &Plan| {
-        let outcome = raw(candidate, planted);
-        let same = outcome.verdict.as_ref().is_err_and(|found| is_same(&violation, found));
+        let trial = runner.run(candidate, planted, supervision);
+        let is_same = trial.violation.as_ref().is_some_and(|found| is_same(violation, found));
         // A plan that also fails without the bug shows nothing about it.
-        let is_accepted = same && (planted.is_none() || raw(candidate, None).verdict.is_ok());
-        is_accepted.then_some(outcome)
+        let is_accepted = is_same
+            && (planted.is_none() || runner.run(candidate, None, plain).violation.is_none());
+        is_accepted.then_some(trial)
     };
-    let (mut shrunk, outcome) = shrink_while(plan, budget, &mut fails, each)?;
-    shrunk.plan.expect = expectation::after_fix(&shrunk.plan, planted, &outcome);
-    shrunk.violation = outcome.verdict.err();
+    let (mut shrunk, trial) = shrink_while(plan, budget, &mut fails, each)?;
+    let run = |plan: &Plan| runner.run(plan, None, plain);
+    shrunk.plan.expect = expectation::after_fix(&shrunk.plan, planted, &trial, run);
+    shrunk.violation = trial.violation;
     Some(shrunk)
 }
 
-/// Shrinks a plan, and returns the result with its outcome. `keeps` runs a candidate, and returns
-/// its outcome if the candidate may replace the plan. Returns `None` if `keeps` rejects the
-/// original plan.
+/// Shrinks a plan, and returns the result with its run. `keeps` runs a candidate, and returns its
+/// run if the candidate may replace the plan. Returns `None` if `keeps` rejects the original plan.
 pub fn shrink_while(
     plan: Plan,
     budget: Budget,
-    keeps: &mut dyn FnMut(&Plan) -> Option<Outcome>,
+    keeps: &mut dyn FnMut(&Plan) -> Option<Trial>,
     each: Each<'_>,
-) -> Option<(Shrunk, Outcome)> {
+) -> Option<(Shrunk, Trial)> {
     let start = Instant::now();
     let before = Size::from(&plan);
-    let outcome = keeps(&plan)?;
-    let tried = BTreeSet::new();
-    let mut shrinker =
-        Shrinker { plan, outcome, keeps, tried, runs: 0, accepted: 0, budget, start, each };
+    let trial = keeps(&plan)?;
+    let (length, tried) = (trial.length, BTreeSet::new());
+    let mut shrinker = Shrinker {
+        plan,
+        trial,
+        keeps,
+        tried,
+        runs: 0,
+        accepted: 0,
+        budget,
+        is_stopped: false,
+        start,
+        each,
+    };
     // Even if the rounds do not finish, some time remains for the settings.
     shrinker.budget.time = budget.time / 4 * 3;
     shrinker.use_small_segments();
@@ -160,23 +198,25 @@ pub fn shrink_while(
     let complete = !shrinker.is_spent();
     shrinker.budget = budget;
     shrinker.simplify_settings();
+    shrinker.remove_background();
     shrinker.use_default_segments();
-    let Shrinker { plan, outcome, runs, .. } = shrinker;
-    let shrunk = Shrunk { plan, violation: None, before, runs, took: start.elapsed(), complete };
-    Some((shrunk, outcome))
+    let Shrinker { plan, trial, runs, .. } = shrinker;
+    let (lengths, took) = ((length, trial.length), start.elapsed());
+    Some((Shrunk { plan, violation: None, before, lengths, runs, took, complete }, trial))
 }
 
 /// The smallest plan so far, and what was spent to find it.
 struct Shrinker<'a> {
     plan: Plan,
-    /// The outcome of `plan`.
-    outcome: Outcome,
-    keeps: &'a mut dyn FnMut(&Plan) -> Option<Outcome>,
+    /// The run of `plan`.
+    trial: Trial,
+    keeps: &'a mut dyn FnMut(&Plan) -> Option<Trial>,
     /// Candidates that were run, by the hash of their text.
     tried: BTreeSet<u64>,
     runs: u64,
     accepted: u64,
     budget: Budget,
+    is_stopped: bool,
     start: Instant,
     each: Each<'a>,
 }
@@ -184,7 +224,8 @@ struct Shrinker<'a> {
 impl Shrinker<'_> {
     fn rounds(&mut self) {
         // The steps that shorten runs the most come first, which speeds up the others.
-        let steps: [fn(&mut Self); 11] = [
+        let steps: [fn(&mut Self); 12] = [
+            Self::skip_recovery,
             Self::drop_unsent,
             Self::drop_members,
             Self::drop_faults,
@@ -214,7 +255,12 @@ impl Shrinker<'_> {
 
     /// Runs a new, valid candidate, and adopts it if it still fails. Returns whether it was
     /// adopted.
-    fn attempt(&mut self, mut candidate: Plan) -> bool {
+    fn attempt(&mut self, candidate: Plan) -> bool {
+        self.attempt_within(candidate, 2 * self.trial.length + LENGTH_SLACK)
+    }
+
+    /// The same, for a candidate whose run may have at most `max_length` events.
+    fn attempt_within(&mut self, mut candidate: Plan, max_length: u64) -> bool {
         if self.is_spent() {
             return false;
         }
@@ -227,11 +273,15 @@ impl Shrinker<'_> {
             return false;
         }
         self.runs += 1;
-        (self.each)(self.runs, Size::from(&self.plan));
-        let Some(outcome) = (self.keeps)(&candidate) else { return false };
-        self.accepted += 1;
-        (self.plan, self.outcome) = (candidate, outcome);
-        true
+        let trial = (self.keeps)(&candidate).filter(|trial| trial.length <= max_length);
+        let is_adopted = trial.is_some();
+        if let Some(trial) = trial {
+            self.accepted += 1;
+            self.plan = candidate;
+            self.trial = trial;
+        }
+        self.is_stopped = (self.each)(self.runs, &self.plan).is_break();
+        is_adopted
     }
 
     /// A plan that a program has built may have invalid lines, but shrinking adds none.
@@ -241,13 +291,14 @@ impl Shrinker<'_> {
     }
 
     fn is_spent(&self) -> bool {
-        self.runs >= self.budget.runs || self.start.elapsed() >= self.budget.time
+        self.is_stopped || self.runs >= self.budget.runs || self.start.elapsed() >= self.budget.time
     }
 }
 
-/// Whether two violations are of the same invariant and, for assertions, of the same assertion.
+/// Whether two violations are of the same invariant and, for assertions and loops, at the same place.
 fn is_same(one: &Violation, other: &Violation) -> bool {
     let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
     one.invariant == other.invariant
-        && (one.invariant != Invariant::Assertion || letters(&one.what) == letters(&other.what))
+        && (!matches!(one.invariant, Invariant::Assertion | Invariant::Termination)
+            || letters(&one.what) == letters(&other.what))
 }

@@ -11,10 +11,10 @@ use crate::plan::{Op, Plan, Settings};
 impl Shrinker<'_> {
     /// Removes the operations that were never sent, and the time after the failure.
     pub(super) fn drop_unsent(&mut self) {
-        let send_times = self.send_times();
+        let send_times = &self.trial.send_times;
         let mut candidate = self.plan.clone();
         candidate.ops.retain(|op| send_times.contains_key(&op.number));
-        let end = self.outcome.simulated.next_multiple_of(MILLI);
+        let end = self.trial.end.next_multiple_of(MILLI);
         candidate.settings.duration = candidate.settings.duration.min(end);
         self.attempt(candidate);
     }
@@ -142,7 +142,7 @@ impl Shrinker<'_> {
 
     /// Returns how long each operation blocked its client.
     fn spans(&self) -> BTreeMap<u32, Micros> {
-        let send_times = self.send_times();
+        let send_times = &self.trial.send_times;
         let mut last: BTreeMap<u8, (u32, Micros)> = BTreeMap::new();
         let mut spans = BTreeMap::new();
         for op in &self.plan.ops {
@@ -152,12 +152,5 @@ impl Shrinker<'_> {
             }
         }
         spans
-    }
-
-    /// Returns when each operation was sent.
-    pub(super) fn send_times(&self) -> BTreeMap<u32, Micros> {
-        let record = self.outcome.history.iter().flat_map(|history| history.operations());
-        let known = |number: u64| u32::try_from(number).ok();
-        record.filter_map(|op| Some((known(op.number.0)?, op.invoked.0))).collect()
     }
 }

@@ -5,7 +5,16 @@ use crate::base::ddmin::ddmin;
 use crate::plan::Settings;
 
 /// These stay, or have their own steps.
-const SIZES: [&str; 6] = ["seed", "members", "clients", "duration", "wal_segment_bytes", "ignore"];
+const SIZES: [&str; 8] = [
+    "seed",
+    "engine",
+    "recovery_check",
+    "members",
+    "clients",
+    "duration",
+    "wal_segment_bytes",
+    "ignore",
+];
 const SMALL_SEGMENT: u64 = 64 << 10;
 
 impl Shrinker<'_> {

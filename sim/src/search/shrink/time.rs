@@ -49,12 +49,12 @@ impl Shrinker<'_> {
             Trigger::At(at) => at,
             Trigger::Nth { after, .. } => after,
         });
-        faults.chain(self.send_times().into_values()).filter(|at| *at > 0).collect()
+        faults.chain(self.trial.send_times.values().copied()).filter(|at| *at > 0).collect()
     }
 
     /// Returns the plan with everything that starts after `from` moved earlier by `span`.
     fn without_gap(&self, from: Micros, span: Micros) -> Plan {
-        let send_times = self.send_times();
+        let send_times = &self.trial.send_times;
         let mut candidate = self.plan.clone();
         for fault in &mut candidate.faults {
             let (Trigger::At(at) | Trigger::Nth { after: at, .. }) = &mut fault.when;

@@ -33,7 +33,7 @@ impl Shrinker<'_> {
         {
             let (fixed, is_setting) = match words[0].as_str() {
                 "fault" | "op" => (2, false), // Keep the fault or operation number.
-                "seed" | "members" | "clients" => return,
+                "seed" | "engine" | "members" | "clients" => return,
                 _ => (1, true),
             };
             word_index = word_index.max(fixed);

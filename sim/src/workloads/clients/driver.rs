@@ -4,6 +4,7 @@ use quorate_checks::history::Outcome;
 use quorate_core::api::Credentials;
 use quorate_core::router::Request as ApiRequest;
 use quorate_core::types::LeaseId;
+use quorate_timeline::Lane;
 
 use super::requests::{RequestBuilder, watch_request};
 use super::statistics::count_reply;
@@ -14,6 +15,7 @@ use crate::base::time::{MILLI, Micros};
 use crate::cluster::Cluster;
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
+use crate::cluster::events;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
@@ -224,6 +226,7 @@ impl Clients {
         }
         let uses_stream =
             keepers.contains(&client) && cluster.plan.settings.keep_alive_read_delay > 0;
+        events::calls::sent(cluster, Lane::Client(client), caller.member, &open_call, request);
         if let (ApiRequest::KeepAlive(lease), true) = (&call, uses_stream) {
             caller.sessions += 1; // Several of its requests are in progress at once.
             self.keepers.renew(cluster, &mut self.list, client, *lease, open_call);
@@ -232,7 +235,7 @@ impl Clients {
         let retries =
             cluster.plan.settings.retry_auth_changes && matches!(request, Request::Users(_));
         caller.retry_request = retries.then(|| request.clone());
-        let (member, timeout) = (caller.member, cluster.plan.settings.client_timeout);
+        let timeout = cluster.plan.settings.client_timeout;
         let newest = observed_by_any.newest;
         caller.pending = Some(Pending {
             open_call,
@@ -243,7 +246,6 @@ impl Clients {
             endpoint: None,
             newest,
         });
-        cluster.log(format_args!("c{client} asks n{} #{number} {request}", member + 1));
         cluster.schedule_after(
             cluster.plan.settings.scheduling_delay,
             Event::CallArrives { client, number },
@@ -294,8 +296,8 @@ impl Clients {
         let caller = &mut self.list[client];
         caller.reply = None;
         let Some(pending) = caller.pending.take() else { return };
-        let number = pending.open_call.number;
-        cluster.log(format_args!("c{client} #{number} {}", record::Shown(&outcome)));
+        let lane = Lane::Client(client);
+        events::calls::returned(cluster, lane, &pending.open_call, outcome.as_ref());
         cluster.out.count(match outcome {
             Some(Outcome::Ok { .. }) | None => Counter::Responses,
             Some(Outcome::Rejected { .. }) => Counter::Rejections,

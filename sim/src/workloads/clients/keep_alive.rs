@@ -11,12 +11,14 @@ use quorate_core::member::Input;
 use quorate_core::request::{Request, RequestOutcome};
 use quorate_core::router::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::types::{LeaseId, RequestId};
+use quorate_timeline::Lane;
 
 use super::Client;
 use crate::base::counters::Counter;
 use crate::base::time::Micros;
 use crate::cluster::Cluster;
 use crate::cluster::event::Event;
+use crate::cluster::events;
 use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
 use crate::plan::Actor;
@@ -79,6 +81,8 @@ impl Keepers {
         let member = clients[client].member;
         if !self.streams.contains_key(&client) && !self.open_stream(cluster, client, member) {
             // The member was not reached, so nothing was sent.
+            let outcome = Outcome::Unknown { why: "connection refused".to_owned() };
+            events::calls::returned(cluster, Lane::Client(client), &call, Some(&outcome));
             clients[client].member = (member + 1) % cluster.hosts.len();
             return;
         }
@@ -158,6 +162,7 @@ impl Keepers {
             let reply = Reply::KeepAlive(LeaseKeepAliveResponse { header, id: lease.0, ttl });
             cluster.out.count(Counter::StreamedRenewals);
             let outcome = record::outcome(&reply, cluster.now);
+            events::calls::returned(cluster, Lane::Client(client), &renewal, outcome.as_ref());
             let operation =
                 outcome.and_then(|outcome| renewal.into_record(outcome, Some((member, boot))));
             operations.extend(operation);
@@ -180,6 +185,10 @@ impl Keepers {
         if let Some(running) = cluster.hosts[stream.member].running() {
             running.keep_alives.open.remove(&stream.number);
             running.keep_alives.unread.remove(&stream.number);
+        }
+        let outcome = Outcome::Unknown { why: reason.to_owned() };
+        for (_, call) in &stream.pending {
+            events::calls::returned(cluster, Lane::Client(client), call, Some(&outcome));
         }
         operations.extend(stream.into_record(reason));
     }

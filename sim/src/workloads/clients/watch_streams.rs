@@ -7,14 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_checks::history;
-use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::api::{Failure, Login, Unavailable};
 use quorate_core::router::{Call, Caller, Request, Response};
 use quorate_core::watch::{StreamId, WatchId, WatchInput};
+use quorate_timeline::{Category, Lane, Subject};
 
 use super::watcher::{Watcher, WatcherStatus};
 use super::{Client, identity};
 use crate::base::counters::Counter;
+use crate::base::subjects;
 use crate::base::time::{Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Checker;
@@ -37,6 +39,8 @@ pub(crate) struct Streams {
     /// The streams by their server-side ID.
     by_id: BTreeMap<StreamId, StreamKey>,
     opened: u64,
+    /// The number of the last watch that was requested.
+    requested: u64,
     record: Vec<history::Watch>,
 }
 
@@ -72,39 +76,26 @@ struct Link {
 impl Streams {
     /// Returns whether every watcher has seen all events up to `revision`.
     pub(crate) fn have_seen(&self, revision: i64) -> bool {
-        self.streams
-            .values()
-            .flat_map(|client_stream| &client_stream.watchers)
-            .all(|watcher| watcher.has_seen(revision))
+        self.lagging_watcher(revision).is_none()
     }
 
-    /// Describes the first watcher that has not seen all events up to `revision`.
-    pub(crate) fn lagging_watcher(&self, revision: i64) -> Option<String> {
-        let late = |client_stream: &ClientStream| {
-            client_stream.watchers.iter().find(|it| !it.has_seen(revision)).map(Watcher::to_string)
-        };
-        self.streams.iter().find_map(|((client, _), client_stream)| {
-            Some(format!("c{client}: {}", late(client_stream)?))
-        })
+    /// Returns the first watcher that has not seen all events up to `revision`.
+    pub(crate) fn lagging_watcher(&self, revision: i64) -> Option<&Watcher> {
+        self.streams.values().flat_map(|it| &it.watchers).find(|it| !it.has_seen(revision))
     }
 
-    /// Describes the first watcher on `members` that requested progress notifications but has
+    /// Returns the first watcher on `members` that requested progress notifications but has
     /// received nothing since `since`.
     pub(crate) fn overdue_progress(
         &self,
         members: &[usize],
         newest: i64,
         since: Micros,
-    ) -> Option<String> {
+    ) -> Option<&Watcher> {
         let is_there = |link: &Link| members.contains(&link.member);
-        let streams = self.streams.iter();
-        let mut streams =
-            streams.filter(|(_, it)| it.link.as_ref().is_some_and(is_there) && !it.was_slow);
-        streams.find_map(|((client, _), client_stream)| {
-            let mut watchers = client_stream.watchers.iter();
-            let neglected = watchers.find(|it| it.is_progress_overdue(newest, since))?;
-            Some(format!("c{client}: {neglected}"))
-        })
+        let streams = self.streams.values();
+        let streams = streams.filter(|it| it.link.as_ref().is_some_and(is_there) && !it.was_slow);
+        streams.flat_map(|it| &it.watchers).find(|it| it.is_progress_overdue(newest, since))
     }
 
     /// Returns the history of all watches, including those that are still running.
@@ -210,7 +201,8 @@ impl Streams {
             (client_stream.link, client_stream.opening) = (Some(Link { id, member, boot }), false);
             client_stream.login = subject.login().cloned();
         }
-        cluster.log(format_args!("c{client} opens {id} to n{}", member + 1));
+        let text = format_args!("opens {id} to n{}", member + 1);
+        cluster.out.trace.log(cluster.now, Lane::Client(client), Category::Clients, text);
         watch_hub::send(
             cluster,
             member,
@@ -225,13 +217,11 @@ impl Streams {
 
     /// Sends the request of each new watcher, if the stream is open.
     fn send_create_requests(&mut self, cluster: &mut Cluster, key: StreamKey) {
-        let now = cluster.now;
         let Some(client_stream) = self.streams.get_mut(&key) else { return };
         let Some(Link { id, member, boot }) = client_stream.link else { return };
-        let fresh = client_stream.watchers.iter_mut().filter(|watcher| watcher.is_new());
-        let requests: Vec<WatchCreateRequest> =
-            fresh.map(|watcher| watcher.begin(now, id, member, boot)).collect();
-        for request in requests {
+        for watcher in client_stream.watchers.iter_mut().filter(|watcher| watcher.is_new()) {
+            self.requested += 1;
+            let request = watcher.begin(cluster, self.requested, id, (member, boot));
             cluster.out.count(Counter::Watches);
             cluster.out.fields.watch(&request);
             watch_hub::send(cluster, member, WatchInput::Create(id, request));
@@ -286,9 +276,10 @@ impl Streams {
             return;
         };
         let at = history::Micros(cluster.now);
-        let dropped = client_stream.watchers.into_iter().filter(|watcher| !watcher.is_new());
-        let dropped = dropped.map(|watcher| watcher.into_record(history::WatchEnd::Dropped { at }));
-        self.record.extend(dropped);
+        for watcher in client_stream.watchers.into_iter().filter(|watcher| !watcher.is_new()) {
+            watcher.trace(cluster, format_args!("closes its stream"));
+            self.record.push(watcher.into_record(history::WatchEnd::Dropped { at }));
+        }
         if let Some(Link { id, member, .. }) = client_stream.link {
             self.by_id.remove(&id);
             watch_hub::send(cluster, member, WatchInput::Close(id));
@@ -334,13 +325,24 @@ impl Streams {
         let reused = client_stream.reuses_id(&response);
         let statuses = dispatch_response(&mut client_stream.watchers, &response, now);
         let Some(Link { id, member, .. }) = client_stream.link else { return };
+        let subjects = [subjects::watcher(id, response.watch_id), Subject::Member(member)];
+        if response.created || response.canceled {
+            let what = if response.canceled {
+                "learns of the cancellation"
+            } else {
+                "learns of the creation"
+            };
+            for (position, _) in &statuses {
+                client_stream.watchers[*position].trace(cluster, format_args!("{what}"));
+            }
+        }
         if reused {
             let message = format!(
                 "n{} reused watch ID {} on {id}; expected a new ID",
                 member + 1,
                 response.watch_id
             );
-            return cluster.fail(Violation::new(Invariant::WatchIds, message));
+            return cluster.fail(Violation::new(Invariant::WatchIds, message).about(subjects));
         }
         // No watch would record this response, so check it here. Only progress notifications may
         // address the whole stream.
@@ -353,7 +355,7 @@ impl Streams {
                 member + 1,
                 response.watch_id
             );
-            return cluster.fail(Violation::new(invariant, message));
+            return cluster.fail(Violation::new(invariant, message).about(subjects));
         }
         if more {
             cluster.schedule_after(read_delay, Event::ReadStream { client, stream });
@@ -418,6 +420,7 @@ impl Streams {
                 client_stream.watchers.push(watcher);
                 continue;
             }
+            watcher.trace(cluster, format_args!("loses its stream ({reason})"));
             if !watcher.is_canceled() {
                 cluster.out.count(Counter::WatchesResumed);
                 client_stream.watchers.push(watcher.resumed());

@@ -5,18 +5,17 @@ use std::fmt;
 use quorate_checks::history;
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use quorate_core::watch::StreamId;
+use quorate_timeline::{Category, Event, Kind, Lane, Subject};
 
+use crate::base::subjects;
 use crate::base::time::Micros;
+use crate::cluster::Cluster;
 use crate::cluster::record;
-
-/// The watch numbers reserved for each operation; every restart uses one.
-pub(crate) const WATCHES_PER_OP: u64 = 10_000;
 
 /// A watch request, with its progress and the responses received so far.
 #[derive(Debug)]
 pub(crate) struct Watcher {
     op: u32,
-    restarts: u64,
     client: usize,
     request: WatchCreateRequest,
     stage: Stage,
@@ -39,6 +38,8 @@ enum Stage {
 /// When the request was sent, and where to.
 #[derive(Clone, Copy, Debug)]
 struct SentRequest {
+    /// The name of the watch in the trace and in the history.
+    number: u64,
     invoked: Micros,
     stream: StreamId,
     member: usize,
@@ -61,7 +62,6 @@ impl Watcher {
         let next_revision = (request.start_revision > 0).then_some(request.start_revision);
         Self {
             op,
-            restarts: 0,
             client,
             request,
             stage: Stage::New,
@@ -115,16 +115,45 @@ impl Watcher {
         is_due && !self.starts_after(newest) && self.last_response_at.is_some_and(|at| at < since)
     }
 
-    /// Marks the create request as sent, and returns it.
+    /// Marks the create request as sent, and returns it. `process` is a member and its boot number.
     pub(crate) fn begin(
         &mut self,
-        now: Micros,
+        cluster: &mut Cluster,
+        number: u64,
         stream: StreamId,
-        member: usize,
-        boot: u64,
+        process: (usize, u64),
     ) -> WatchCreateRequest {
-        self.stage = Stage::Requested(SentRequest { invoked: now, stream, member, boot });
+        let (member, boot) = process;
+        let invoked = cluster.now;
+        self.stage = Stage::Requested(SentRequest { number, invoked, stream, member, boot });
+        cluster.out.trace.add_detail(cluster.now, || {
+            let request = record::watch_request(&self.request);
+            let text = format!("requests watch {number} for #{} on {stream}: {request}", self.op);
+            self.event(text).about([request.keys().into(), Subject::Member(member)])
+        });
         self.request.clone()
+    }
+
+    /// Returns what the trace calls it, once it was requested.
+    pub(crate) fn subject(&self) -> Option<Subject> {
+        match self.stage {
+            Stage::New => None,
+            Stage::Requested(sent) | Stage::Created(sent, _) => Some(Subject::Watch(sent.number)),
+        }
+    }
+
+    /// Adds an event of its client to the trace, such as its end.
+    pub(crate) fn trace(&self, cluster: &mut Cluster, what: fmt::Arguments<'_>) {
+        cluster.out.trace.add_detail(cluster.now, || self.event(format!("{what}: {self}")));
+    }
+
+    fn event(&self, text: String) -> Event {
+        let event = Event::new(Lane::Client(self.client), Kind::Other(Category::Clients), text);
+        let watcher = match self.stage {
+            Stage::New | Stage::Requested(_) => None,
+            Stage::Created(sent, id) => Some(subjects::watcher(sent.stream, id)),
+        };
+        event.about(self.subject()).about(watcher)
     }
 
     /// Marks the watcher as canceled and returns its ID, or `None` if it has no ID yet or is
@@ -192,7 +221,7 @@ impl Watcher {
     /// Returns a copy that restarts at revision `start`; 0 watches from now on.
     pub(crate) fn restarted_at(&self, start: i64) -> Self {
         let request = WatchCreateRequest { start_revision: start, ..self.request.clone() };
-        Self { restarts: self.restarts + 1, ..Self::new(self.client, self.op, request) }
+        Self::new(self.client, self.op, request)
     }
 
     /// Converts a watcher that the client or the member canceled into its history record.
@@ -207,7 +236,7 @@ impl Watcher {
             panic!("{self} was never requested")
         };
         history::Watch {
-            number: history::WatchNumber(u64::from(self.op) * WATCHES_PER_OP + self.restarts),
+            number: history::WatchNumber(sent.number),
             client: history::ClientId(self.client as u64),
             stream: history::StreamId(sent.stream.0),
             endpoint: Some(record::endpoint(sent.member, sent.boot)),
@@ -222,6 +251,13 @@ impl Watcher {
 impl fmt::Display for Watcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let next = self.next_revision.map_or_else(|| "now".to_owned(), |next| next.to_string());
-        write!(f, "watch #{}, whose next revision is {next}", self.op)
+        match self.stage {
+            Stage::New => write!(f, "the watch of #{}", self.op)?,
+            Stage::Requested(sent) => write!(f, "watch {}", sent.number)?,
+            Stage::Created(sent, id) => {
+                write!(f, "watch {} ({} watch={id})", sent.number, sent.stream)?
+            }
+        }
+        write!(f, ", whose next revision is {next}")
     }
 }

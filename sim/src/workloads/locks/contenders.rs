@@ -19,7 +19,9 @@ use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey, ProclaimReques
 use quorate_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use quorate_core::lock::{QueuePosition, Request as ServiceCall};
 use quorate_core::router::Request;
+use quorate_timeline::{Category, Kind, Subject};
 
+use super::client_lane;
 use super::{LockCaller, LockCalls, LockOutcome};
 use crate::base::counters::Counter;
 use crate::base::keyed_rng::KeyedRng;
@@ -216,7 +218,11 @@ impl LockClients {
             returned: Moment(cluster.now),
             operations: Vec::new(),
         };
-        cluster.log(format_args!("lock client {client} has {}", held.key));
+        cluster.out.trace.add(cluster.now, &[client as u64], || {
+            let (kind, text) = (Kind::Other(Category::Clients), format!("has {}", held.key));
+            let subjects = [Subject::Lease(lease.id()), Subject::keys(&held.key, &[])];
+            quorate_timeline::Event::new(client_lane(client), kind, text).about(subjects)
+        });
         let record = self.held.len();
         self.held.push(held);
         self.list[client].held = Some(Held { lock_key, record, writes: 0 });
@@ -243,7 +249,8 @@ impl LockCalls {
             return;
         }
         let stage = self.clients.list[client].stage;
-        cluster.log(format_args!("lock client {client}: {stage:?}"));
+        let text = format_args!("begins {stage:?}");
+        cluster.out.trace.log(cluster.now, client_lane(client), Category::Clients, text);
         match stage {
             Stage::Grant => self.grant_for_lock(cluster, client),
             Stage::Lock => self.lock(cluster, client),

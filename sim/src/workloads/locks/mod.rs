@@ -16,6 +16,7 @@ mod contenders;
 mod observers;
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use bytes::Bytes;
 use quorate_checks::history::{Operation, Outcome};
@@ -27,6 +28,7 @@ use quorate_core::lock::{
 };
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::watch::{CloseReason, StreamId, WatchInput};
+use quorate_timeline::{Category, Lane};
 
 use self::cleanup::{deleted_any, may_leave_key};
 use self::contenders::LockClients;
@@ -35,19 +37,29 @@ use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::event::Event;
+use crate::cluster::events;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, watch_hub};
+use crate::workloads::lane_of_session;
 
 /// The first operation number for lock clients and their calls.
 const OPERATION_BASE: u32 = 3_000_000;
 /// The first session number for the services.
-const SESSION_BASE: u64 = 1_000_000_000;
+pub(crate) const SESSION_BASE: u64 = 1_000_000_000;
 /// The first watch stream ID for the services. Lower IDs belong to clients.
 const STREAM_BASE: u64 = 1 << 40;
+
+pub(crate) fn client_lane(client: usize) -> Lane {
+    Lane::Named("lock client", Some(client as u64))
+}
+
+pub(crate) fn observer_lane(observer: usize) -> Lane {
+    Lane::Named("observer", Some(observer as u64))
+}
 /// The maximum time until a member notices that a client has disconnected.
 const MAX_DISCONNECT_DELAY: Micros = 1500 * MILLI;
 
@@ -274,8 +286,9 @@ impl LockCalls {
                     }
                     if let Err(reason) = &result {
                         let (code, text) = reason.status();
-                        let line = format_args!("lock call {id} fails: {code:?}, {text}");
-                        cluster.log(line);
+                        let lane = lane_of_session(&cluster.plan.settings, call.session);
+                        let line = format_args!("fails lock call {id}: {code:?}, {text}");
+                        cluster.out.trace.log(cluster.now, lane, Category::Clients, line);
                         if text.ends_with("leader changed") && work.position().is_some() {
                             let message = format!(
                                 "lock call {id} failed on a leader change; expected a retry"
@@ -321,8 +334,11 @@ impl LockCalls {
         let Some(call) = self.open.get_mut(&id) else { return };
         let pending =
             OpenCall { number, session: call.session, invoked, request: record::request(&request) };
-        call.pending = Some(pending);
         let member = call.member;
+        let lane = lane_of_session(&cluster.plan.settings, call.session);
+        let text: &dyn fmt::Display = pending.request.as_ref().map_or(&"a request", |it| it);
+        events::calls::sent(cluster, lane, member, &pending, text);
+        call.pending = Some(pending);
         let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
         if !cluster.submit(member, CallOrigin::Lock(id, number), Call { caller, request }) {
             self.fail_call(cluster, id, "connection refused");
@@ -360,7 +376,10 @@ impl LockCalls {
         let reply = result.clone().map_or_else(Reply::Failed, Reply::of);
         call.has_failed = result.as_ref().is_err_and(may_leave_key);
         let endpoint = cluster.hosts[member].boot().map(|boot| (member, boot));
-        let operation = record::outcome(&reply, now)
+        let outcome = record::outcome(&reply, now);
+        let lane = lane_of_session(&cluster.plan.settings, call.session);
+        events::calls::returned(cluster, lane, &pending, outcome.as_ref());
+        let operation = outcome
             .and_then(|outcome| pending.into_record(outcome, endpoint))
             .map(record::without_sorted);
         self.record.extend(operation);
@@ -479,6 +498,8 @@ impl LockCalls {
         self.by_stream.retain(|_, owner| *owner != id);
         if let Some(pending) = call.pending {
             let unknown = Outcome::Unknown { why: reason.to_owned() };
+            let lane = lane_of_session(&cluster.plan.settings, call.session);
+            events::calls::returned(cluster, lane, &pending, Some(&unknown));
             let endpoint = cluster.hosts[call.member].boot().map(|boot| (call.member, boot));
             self.record.extend(pending.into_record(unknown, endpoint));
         }

@@ -18,8 +18,10 @@ use quorate_core::api::etcdserverpb::PutRequest;
 use quorate_core::api::v3electionpb::{LeaderRequest, LeaderResponse};
 use quorate_core::lock::Request as ServiceCall;
 use quorate_core::router::Request;
+use quorate_timeline::Category;
 
 use super::contenders::NAMES;
+use super::observer_lane;
 use super::{LockCaller, LockCalls, LockOutcome};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
@@ -183,7 +185,8 @@ impl LockCalls {
         let Some(leader) = response.kv.as_ref().map(record::pair) else { return };
         cluster.out.count(Counter::LeadersObserved);
         let key = &leader.key;
-        cluster.log(format_args!("observer {observer} hears that {key} leads"));
+        let text = format_args!("hears that {key} leads");
+        cluster.out.trace.log(cluster.now, observer_lane(observer), Category::Clients, text);
         let state = &mut self.observers.list[observer];
         let last = state.last.replace((revision, leader.clone()));
         let is_retained = |revision: i64| revision >= cluster.ledger.applied.compact_revision();

@@ -9,7 +9,6 @@ mod unchecked;
 mod watches;
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use quorate_checks::history::Record;
 use quorate_core::api::Header;
@@ -23,7 +22,6 @@ use self::unchecked::Unchecked;
 use self::watches::Watches;
 use super::{Event, World};
 use crate::base::ids::id;
-use crate::base::panics;
 use crate::base::time::{Micros, SECOND};
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
@@ -39,9 +37,8 @@ use crate::workloads::clients::Clients;
 
 pub use crate::base::ddmin::ddmin;
 pub use crate::base::panics::catch;
-pub use crate::base::watchdog::watch as watchdog;
+pub use crate::base::wording::compact as describe;
 pub use crate::cluster::application_writes::Applied;
-pub use crate::invariants::wording::compact as describe;
 pub use crate::workloads::application::Output;
 
 /// Lower operation numbers belong to the clients that probe the cluster at the end.
@@ -69,7 +66,7 @@ impl Session {
 
     /// Creates a cluster whose members are about to start.
     #[must_use]
-    pub fn new(seed: u64, reader: Option<Reader>) -> Self {
+    pub fn new(seed: u64, reader: Option<Box<dyn Reader>>) -> Self {
         let mut plan = Plan::default();
         plan.settings.packet_bytes = PACKET_BYTES;
         // The world heals itself after this duration. `finish` sets the real one.
@@ -130,11 +127,6 @@ impl Session {
 
     fn step(&mut self) -> Vec<Output> {
         self.steps.step();
-        if let Some(Err(Violation { invariant: Invariant::Assertion, what, .. })) =
-            &mut self.cluster_mut().out.verdict
-        {
-            *what = panics::with_location(what);
-        }
         let outputs = std::mem::take(&mut self.application().outputs);
         for output in &outputs {
             if let Err(panic) = catch(|| self.record(output)) {
@@ -218,10 +210,12 @@ impl Session {
         self.cluster_mut().fail(Violation::new(Invariant::Assertion, panic));
     }
 
-    /// Adds a line to the trace. Only `digest` is hashed, and only a reader formats the line.
-    pub fn log(&mut self, digest: u64, line: fmt::Arguments<'_>) {
+    /// Adds an event to the trace. Only `digest` is hashed, and the event is built only for a reader.
+    pub fn log(&mut self, digest: u64, event: impl FnOnce() -> quorate_timeline::Event) {
         let cluster = self.cluster_mut();
-        cluster.out.trace.numbers(cluster.now, &[digest], line);
+        // The application acts between the cluster's steps.
+        cluster.out.trace.begin_step(None);
+        cluster.out.trace.add(cluster.now, &[digest], event);
     }
 
     /// Returns the hash of the trace so far.

@@ -1,4 +1,4 @@
-//! Formats values for verdicts, which must fit on a few lines and name members as the trace does.
+//! Formats values for verdicts and events, which must fit on a few lines and name members as the trace does.
 
 use std::fmt::Debug;
 
