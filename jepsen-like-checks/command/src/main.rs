@@ -71,7 +71,7 @@ fn run(args: &Args) -> Result<u8, String> {
         Ok(()) => print(&format!("page: {}", page_file.display()))?,
         // The verdict stands, even in a directory that is read-only.
         Err(error) => {
-            eprintln!("warning: {}: {error}; choose a file with --html", page_file.display())
+            eprintln!("warning: {}: {error}; choose a file with --html", page_file.display());
         }
     }
     Ok(VIOLATION)

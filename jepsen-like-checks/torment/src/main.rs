@@ -269,7 +269,7 @@ mod tests {
 
     use super::*;
 
-    fn round_in(root: &std::path::Path) -> Round {
+    fn round_in(root: &Path) -> Round {
         Round {
             schedule: Schedule::generate(7, &[Kind::Kill]),
             command: Vec::new(),

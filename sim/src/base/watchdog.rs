@@ -203,9 +203,9 @@ impl Watched {
     fn stop(&self) -> Violation {
         let backtrace = Backtrace::of_stopped(self.progress.thread.load(Ordering::Relaxed));
         let outermost = backtrace.own_frames().into_iter().rfind(|frame| frame.is_in_core());
-        let place = outermost.map_or_else(String::new, |frame| format!(" in {}", frame.function));
+        let place = outermost.map_or_else(String::new, |frame| format!(" of {}", frame.function));
         let what = if self.is_step_stuck() {
-            format!("a step exceeds its limit on time or memory{place}: probably an infinite loop")
+            format!("a step{place} exceeds its limit on time or memory: probably an infinite loop")
         } else {
             "the run exceeds its limit on time or memory".to_owned()
         };

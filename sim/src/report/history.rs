@@ -94,7 +94,7 @@ impl<'a> Selection<'a> {
         for (_, line) in self.proposals {
             match lines.iter().position(|shown| shown.event.number == line.event.number) {
                 Some(at) if lines[at].repeats.is_empty() && lines[at].text.is_none() => {
-                    lines[at] = line
+                    lines[at] = line;
                 }
                 None if lines.len() < self.count => lines.push(line),
                 Some(_) | None => {}

@@ -237,7 +237,6 @@ fn a_planted_candidate_that_loops_does_not_end_the_shrink() {
 #[ignore = "needs PLANTED_SIMULATOR, as in .ci/run"]
 fn a_planted_stall_shows_what_the_member_waits_for() {
     let session = Session::planted("stall").with_plan(&tour_plan("one-put"));
-    let parts =
-        ["Guarantee: liveness", "History of", "tracks n", "n1 waits for a quorum to commit"];
+    let parts = ["do not converge", "History of", "tracks n", "n1 waits for a quorum to commit"];
     session.expect("run --quiet --plan my.plan --bug never-commits", 1, &parts);
 }

@@ -214,7 +214,7 @@ impl LiveCluster {
     pub fn output_recorder(&self) -> impl Fn(&str) + Clone + Send + use<> {
         let (tail, cluster) = (self.tail.clone(), Arc::clone(&self.shared.sim.0.cluster));
         move |line| {
-            tail.add(cluster.elapsed(), Kind::Other(Category::Output), format!("output: {line}"))
+            tail.add(cluster.elapsed(), Kind::Other(Category::Output), format!("output: {line}"));
         }
     }
 

@@ -14,7 +14,7 @@ const MIN_SAVED_EVENTS: u64 = 20;
 const CHANGES: [fn(&mut Settings); 8] = [
     |it| {
         it.heartbeat_interval =
-            (2 * it.heartbeat_interval).min(it.election_timeout / 2 / TICK * TICK)
+            (2 * it.heartbeat_interval).min(it.election_timeout / 2 / TICK * TICK);
     },
     // The deadlines of the recovery check are multiples of the timeouts.
     |it| {

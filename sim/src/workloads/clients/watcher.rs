@@ -255,7 +255,7 @@ impl fmt::Display for Watcher {
             Stage::New => write!(f, "the watch of #{}", self.op)?,
             Stage::Requested(sent) => write!(f, "watch {}", sent.number)?,
             Stage::Created(sent, id) => {
-                write!(f, "watch {} ({} watch={id})", sent.number, sent.stream)?
+                write!(f, "watch {} ({} watch={id})", sent.number, sent.stream)?;
             }
         }
         write!(f, ", whose next revision is {next}")
