@@ -286,6 +286,7 @@ pub(crate) fn on_read_event(
         cluster.out.symptoms.note(member, Symptom::Works(Actor::Router));
         return schedule(cluster, member, values::within_faults(cluster, TICK), event);
     }
+    cluster.out.trace.note_input(format_args!("a step of a read at {}", Name(member)));
     match event {
         ReadEvent::ThreadStarts => loader::take(cluster, hooks, member),
         ReadEvent::LoadIsLate(load) => loader::retry(cluster, hooks, member, load),
@@ -325,6 +326,7 @@ fn read_store(
     mut route: Route,
     lacks_index: bool,
 ) {
+    cluster.out.trace.note_input(format_args!("{origin} reads the store of {}", Name(member)));
     let Some(running) = cluster.hosts[member].running() else { return };
     let (view, tokens) = (running.view, &mut running.tokens);
     let find = |token: &TokenId| tokens.authenticate(token);

@@ -302,7 +302,8 @@ fn persist_chunk(
     let what = format!(
         "{name} rejected the chunk at byte {offset} from n{from} ({error}); expected a valid snapshot"
     );
-    Violation::of(Invariant::ReplicaEquality, what)
+    let members = [subjects::node(from), Subject::Member(member)];
+    Err(Violation::new(Invariant::ReplicaEquality, what).about(members))
 }
 
 /// Whether to corrupt this outgoing chunk.

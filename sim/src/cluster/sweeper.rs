@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use quorate_core::store::{Left, Store};
-use quorate_timeline::{Category, Subject};
 
 use super::events;
 use super::hooks::Hooks;
@@ -63,6 +62,10 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let retained = running.store.retained_bytes();
     running.held.note_retaining(retained > 0);
     let removed = swept.rows.len();
+    let compacted = running.store.compact_revision();
+    cluster.out.trace.add(cluster.now, &[member as u64, removed as u64], || {
+        events::store::removal(member, &swept.rows, compacted)
+    });
     running.image.push(swept.rows);
     running.held.note_blocked(swept.left == Left::Pinned, Duration::from_micros(cluster.now));
     let unblocked = running.held.release();
@@ -70,10 +73,6 @@ pub(crate) fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.out.add(Counter::BytesRetained, added);
     cluster.report(hooks.checker.on_sweep(cluster, member, swept.left, added));
     router::deliver_responses(cluster, hooks, member, unblocked);
-    cluster.out.trace.add(cluster.now, &[member as u64, removed as u64], || {
-        let event = events::other(member, Category::Store, format!("removes {removed} rows"));
-        event.about((removed > 0).then_some(Subject::Compaction))
-    });
     cluster.out.count(Counter::SweepSteps);
     cluster.out.add(Counter::RowsRemoved, removed as u64);
     extend_deadline(cluster, removed + usize::from(retained < before));

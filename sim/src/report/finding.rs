@@ -49,9 +49,7 @@ impl<'a> Finding<'a> {
         };
         let last_event = match verdict_event.and_then(|event| event.cause) {
             _ if earlier_time.is_some() => {
-                let is_related =
-                    |event: &&Event| subjects.first().is_none_or(|it| event.concerns(it));
-                events.iter().rfind(is_related)
+                subjects.first().map_or(events.last(), |subject| last_of(subject, events))
             }
             Some(number) => history::find(events, number),
             None => events.last(),
@@ -73,6 +71,14 @@ impl<'a> Finding<'a> {
     pub(super) fn history(&self, count: usize) -> Vec<Line<'a>> {
         history::select(self.events, &self.subjects, self.last_event, count)
     }
+}
+
+/// Returns the last event of a subject. Those of a watch include those of its watcher.
+fn last_of<'a>(subject: &Subject, events: &'a [Event]) -> Option<&'a Event> {
+    let own = events.iter().filter(|event| event.concerns(subject));
+    let is_watcher = |it: &&Subject| matches!(it, Subject::Watcher { id: Some(_), .. });
+    let watcher = own.flat_map(|event| &event.subjects).find(is_watcher);
+    events.iter().rfind(|it| it.concerns(subject) || watcher.is_some_and(|own| it.concerns(own)))
 }
 
 /// Returns the members to which clients have sent the calls and watches among the subjects.

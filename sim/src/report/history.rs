@@ -60,6 +60,9 @@ pub(super) fn select<'a>(
         };
         selection.follow(subject, stride);
     }
+    if subjects.iter().all(|subject| subject.member().is_some()) {
+        selection.stored_changes();
+    }
     selection.faults();
     let elections =
         selection.latest(|event| matches!(event.kind, Kind::Role { role: "leader", .. }));
@@ -118,10 +121,14 @@ impl<'a> Selection<'a> {
             Subject::Keys { .. } => self.keys(subject, stride),
             Subject::Lease(_) => self.lease(subject, stride),
             Subject::Watch(_) => self.watch(subject, stride),
-            Subject::Watcher { .. } => {
+            Subject::Watcher { stream, .. } => {
                 let events = self.latest(|event| event.concerns(subject));
                 self.follow_all(&events, stride + INDIRECT, |it| matches!(it, Subject::Watch(_)));
                 self.propose(stride, events);
+                // The other watchers of its stream share its queue and its reads of history.
+                let stream = Subject::Watcher { stream: *stream, id: None };
+                let others = self.latest(|it| it.concerns(&stream) && !it.concerns(subject));
+                self.propose(stride + 2 * INDIRECT, others);
             }
             Subject::Revision(_) | Subject::Compaction => {
                 let is_told =
@@ -254,6 +261,24 @@ impl<'a> Selection<'a> {
         self.propose(stride, lines);
     }
 
+    /// What has changed the data of the accused members, for a violation that names no part of it.
+    fn stored_changes(&mut self) {
+        if self.events.last().is_some_and(|event| event.kind == Kind::Waits) {
+            return;
+        }
+        let own = self.latest(|event| self.accused.contains(&event.lane));
+        let lists: [fn(&Event) -> bool; 4] = [
+            |event| event.concerns(&Subject::Compaction),
+            |event| event.kind == Kind::Entry(EntryStep::Truncated),
+            |event| is_applied(event) && event.subjects.iter().any(is_keys),
+            |event| is_applied(event) && event.subjects.iter().any(is_lease),
+        ];
+        for is_listed in lists {
+            let events = Vec::from_iter(own.iter().copied().filter(|event| is_listed(event)));
+            self.propose(NAMED, merge(events, |event| event.text.clone()));
+        }
+    }
+
     /// Prefers the faults that have hit an accused member, then those that last, then the latest.
     fn faults(&mut self) {
         let mut faults = Faults::default();
@@ -275,10 +300,10 @@ impl<'a> Selection<'a> {
         self.propose(BACKGROUND, lines);
     }
 
-    /// Returns an event, its cause, the cause of that, and so on.
+    /// Returns an event, its cause, the cause of that, and so on, without repetitions.
     fn causes(&self, event: Option<&'a Event>) -> Vec<&'a Event> {
         let chain = std::iter::successors(event, |event| find(self.events, event.cause?));
-        chain.take(MAX_CAUSES).collect()
+        one_of_each_kind(chain.take(MAX_CAUSES))
     }
 
     /// Returns the matching events, the latest first.
@@ -292,7 +317,15 @@ fn is_applied(event: &Event) -> bool {
 }
 
 fn is_state(subject: &Subject) -> bool {
-    matches!(subject, Subject::Keys { .. } | Subject::Lease(_))
+    is_keys(subject) || is_lease(subject)
+}
+
+fn is_keys(subject: &Subject) -> bool {
+    matches!(subject, Subject::Keys { .. })
+}
+
+fn is_lease(subject: &Subject) -> bool {
+    matches!(subject, Subject::Lease(_))
 }
 
 /// Gives events with equal keys one line, at the earliest of them. Both lists have the latest first.

@@ -113,3 +113,11 @@ fn every_message_is_caused_by_its_send_and_every_cause_is_earlier() {
     }
     assert!(messages > 1000);
 }
+
+#[test]
+fn a_member_alone_has_the_changes_of_its_data() {
+    let parts = ["put k01", "compacts to revision 4", "to revision 4: the puts at 2.0 3.0"];
+    assert_history(tour_plan("mvcc"), Subject::Member(0), &parts);
+    assert_history(tour_plan("conflict"), Subject::Member(0), &["truncates its log from index 3"]);
+    assert_history(tour_plan("lease"), Subject::Member(1), &["grants lease 1", "expires lease 1"]);
+}

@@ -4,9 +4,10 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::request::{RequestOutcome, requester};
-use quorate_core::store::{Effects, Fact, Kind, Written};
-use quorate_timeline::{EntryStep, Subject};
+use quorate_core::store::{Effects, Fact, Kind, Row, Written, pair_at};
+use quorate_timeline::{Category, EntryStep, Event, Subject};
 
+use super::other;
 use super::raft::entry_event;
 use crate::base::trace::Link;
 use crate::base::{subjects, wording};
@@ -14,6 +15,8 @@ use crate::cluster::Cluster;
 
 /// An event lists this many changes of an entry.
 const MAX_CHANGES: usize = 4;
+/// An event lists this many removed records, and the last one.
+const MAX_REMOVED: usize = 8;
 /// A value begins with the number of the operation that wrote it, which this many bytes show.
 const VALUE_BYTES: usize = 12;
 
@@ -78,6 +81,19 @@ pub(crate) fn applied(
         let text = format!("has applied {}: {}", entry.id(), parts.join("; "));
         entry_event(member, EntryStep::Applied, text, &[entry.id()]).about(about)
     });
+}
+
+/// Describes a step of a compaction, which has removed these rows.
+pub(crate) fn removal(member: usize, rows: &[Row], compacted: i64) -> Event {
+    let mut text =
+        format!("removes {} rows for the compaction to revision {compacted}", rows.len());
+    let mut puts = rows.iter().filter_map(|row| pair_at(&row.key)).map(|at| at.to_string());
+    let named = Vec::from_iter(puts.by_ref().take(MAX_REMOVED));
+    if !named.is_empty() {
+        let more = puts.next_back().map_or_else(String::new, |last| format!(" … {last}"));
+        text += &format!(": the puts at {}{more}", named.join(" "));
+    }
+    other(member, Category::Store, text).about((!rows.is_empty()).then_some(Subject::Compaction))
 }
 
 fn changes(all: &[Written]) -> String {

@@ -69,6 +69,9 @@ fn reasons_of_process(cluster: &Cluster, member: usize, running: &Running) -> Ve
         };
         reasons.push(format!("entries {entries} from {} ({record})", Name(leader)));
     }
+    if running.consensus.raft_node().membership().is_joint() {
+        reasons.push("the leader to leave the joint configuration".to_owned());
+    }
     if !running.waiters.is_ready() {
         reasons.push("its first read index, before it serves clients".to_owned());
     }

@@ -168,7 +168,8 @@ fn store(f: &mut fmt::Formatter<'_>, running: &Running) -> fmt::Result {
     section(f, "Store", [revisions])?;
     let (written, synced) = (running.written, running.stored);
     section(f, "Backend", [format!("written up to entry {written}, synced up to {synced}")])?;
-    section(f, "Keys", keys(store))?;
+    let keys = panics::catch(|| keys(store));
+    section(f, "Keys", keys.unwrap_or_else(|panic| vec![format!("cannot be read: {panic}")]))?;
     let clock = running.consensus.clock();
     let leases = store.leases().map(|(id, span)| {
         let mut text = format!("{}: TTL {}, granted by entry {}", id.0, span.ttl, span.since);

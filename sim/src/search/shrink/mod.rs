@@ -182,6 +182,7 @@ pub fn shrink_while(
     let mut shrinker = Shrinker {
         plan,
         trial,
+        original_length: length,
         keeps,
         tried,
         runs: 0,
@@ -210,6 +211,8 @@ struct Shrinker<'a> {
     plan: Plan,
     /// The run of `plan`.
     trial: Trial,
+    /// The number of events in the first run.
+    original_length: u64,
     keeps: &'a mut dyn FnMut(&Plan) -> Option<Trial>,
     /// Candidates that were run, by the hash of their text.
     tried: BTreeSet<u64>,
@@ -256,7 +259,8 @@ impl Shrinker<'_> {
     /// Runs a new, valid candidate, and adopts it if it still fails. Returns whether it was
     /// adopted.
     fn attempt(&mut self, candidate: Plan) -> bool {
-        self.attempt_within(candidate, 2 * self.trial.length + LENGTH_SLACK)
+        let length = self.trial.length.min(self.original_length);
+        self.attempt_within(candidate, 2 * length + LENGTH_SLACK)
     }
 
     /// The same, for a candidate whose run may have at most `max_length` events.
