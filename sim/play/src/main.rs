@@ -12,13 +12,12 @@ use std::error::Error;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use serde_json::json;
 
 const PAGE: &str = include_str!("../web/index.html");
@@ -108,9 +107,10 @@ fn read_files(folder: &Path, extension: &str) -> Result<BTreeMap<String, String>
 }
 
 fn gzip_base85(bytes: &[u8]) -> Result<String, Box<dyn Error>> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(bytes)?;
-    let compressed = encoder.finish()?;
+    // Further iterations take as long again, and gain little.
+    let options = zopfli::Options { iteration_count: NonZeroU64::MIN, ..Default::default() };
+    let mut compressed = Vec::new();
+    zopfli::compress(options, zopfli::Format::Gzip, bytes, &mut compressed)?;
     // Leading zeros complete the first word. The digits start at `(`, and `~` replaces HTML's `<`.
     let padded = [vec![0; compressed.len().wrapping_neg() % 4], compressed].concat();
     let words = padded.as_chunks().0.iter().map(|word| u32::from_be_bytes(*word));
