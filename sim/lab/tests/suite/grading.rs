@@ -81,7 +81,7 @@ fn stderr_appears_at_its_step_and_in_the_timeline() {
     let solution = Student::new(SOLUTION);
     for (content, is_kept) in [(page.as_str(), false), ("my notes", true)] {
         fs::write(solution.path("timeline.html"), content).unwrap();
-        solution.grade("--stage 1 --seeds 1").expect(0, &["passed"]);
+        solution.grade("--stage 1 --seeds 1..3").expect(0, &["passed"]);
         assert_eq!(solution.path("timeline.html").exists(), is_kept);
     }
 }
