@@ -19,6 +19,9 @@ function tryOpening() {
   expect(innerHeight <= 650 && lane.y + lane.h > $("scroll").clientHeight, `the lanes must not fit into ${innerHeight} pixels`);
   expect(isLaneInView(lane), "the accused member is in view");
   expect(showsHistory && shown.length < 100 && selected.isViolation, "the page opens on the history");
+  document.body.style.height = `${innerHeight - 40}px`;
+  dispatchEvent(new Event("resize"));
+  expect(isLaneInView(lane), "it stays in view in a smaller window");
   press("h");
   expect(shown.length > 300, "h shows all events");
   select(shown.find(event => event.lane === 0));

@@ -197,7 +197,7 @@ $("search").onkeydown = press => {
 };
 $("scroll").onscroll = redraw;
 list.onscroll = drawList;
-addEventListener("resize", redraw);
+addEventListener("resize", followResize);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { readColours(); chips(); redraw(); });
 
 /// Buttons that show or hide something. A double click shows only that one.

@@ -112,6 +112,15 @@ function showAround(from, to) {
   show(from - margin, to + margin);
 }
 
+/// The lane that was last scrolled into view, and the position that this has left.
+let revealed = null;
+
+/// Keeps that lane in view in a smaller window, unless the user has scrolled since.
+function followResize() {
+  if (revealed?.top === $("scroll").scrollTop) revealLane(revealed.lane);
+  redraw();
+}
+
 /// Scrolls the picture until a lane is in view below the time axis.
 function revealLane(lane) {
   if (!lane?.shown) return;
@@ -120,6 +129,7 @@ function revealLane(lane) {
   picture.style.height = `${size.height}px`;
   const box = $("scroll");
   box.scrollTop = Math.min(Math.max(box.scrollTop, lane.y + lane.h - box.clientHeight), lane.y - AXIS);
+  revealed = { lane, top: box.scrollTop };
 }
 
 function showVerdict() {
