@@ -34,20 +34,24 @@ api() {
     --header 'Content-Type: application/json' --output "$DIR/response" "https://127.0.0.1:$API_PORT$OBJECTS" "$@"
 }
 
-attempts=0 during=0 after=0
+attempts=0 after=0 ended=0 times=()
 while ((after < 10)); do
   attempts=$((attempts + 1))
   if api --data "{\"metadata\":{\"name\":\"object-$attempts\"},\"data\":{\"value\":\"$RANDOM\"}}"; then
     cat "$DIR/response" >>"$DIR/acknowledged"
-    ((SECONDS < QUORATE_CHAOS_FAULT_SECONDS ? ++during : ++after))
+    if [[ -e $QUORATE_CHAOS_FAULTS_ENDED ]]; then after=$((after + 1)); else times+=("$SECONDS"); fi
   fi
+  [[ -e $QUORATE_CHAOS_FAULTS_ENDED ]] || ended=$SECONDS
   sleep 0.1
 done
+# Earlier writes belong to the warm-up.
+during=0
+for time in "${times[@]}"; do ((time < ended - QUORATE_CHAOS_FAULT_SECONDS || ++during)); done
 
 kill -9 "$PID"
 wait "$PID" 2>/dev/null || true
 until api; do sleep 0.5; done
 lost=$(comm -23 <(jq -r "$RECORD" "$DIR/acknowledged" | sort) <(jq -r ".items[] | $RECORD" "$DIR/response" | sort))
 [[ -z $lost ]] || fail "lost objects: $lost"
-((during > 0)) || fail "no write succeeded during the faults; raise FAULT_SECONDS"
-echo "all $((during + after)) acknowledged objects are present, $during of them written during the faults"
+((during > 0)) || fail "no write succeeded during the faults; raise WARM_UP or FAULT_SECONDS"
+echo "all $((${#times[@]} + after)) acknowledged objects are present, $during of them written during the faults"
