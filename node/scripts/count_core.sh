@@ -56,7 +56,7 @@ PLAN
 run() {
   local doors=("${DOORS[@]/#/--toggle-collect=}")
   valgrind --tool=callgrind --callgrind-out-file=/dev/null "${doors[@]}" \
-    "$SIMULATOR" run --plan "$1" --quiet >"$1.out" 2>&1 || { tail -n 20 "$1.out" >&2; return 1; }
+    "$SIMULATOR" sweep --plan "$1" --seeds 1 --engine madsim --counters >"$1.out" 2>&1 || { tail -n 20 "$1.out" >&2; return 1; }
   awk '/^ *messages sent / {messages = $NF} /Collected :/ {print messages, $NF}' "$1.out" >"$1.counts"
 }
 

@@ -93,9 +93,9 @@ impl Runner for Worker {
 impl Process {
     fn start() -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
-        // On Linux, this is the same program even if a build has replaced its file.
-        let program =
-            if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { env::current_exe()? };
+        // On Linux, the link leads to the same program even if a build has replaced its file.
+        let program = Some(env::current_exe()?).filter(|program| program.exists());
+        let program = program.unwrap_or_else(|| "/proc/self/exe".into());
         let mut command = Command::new(program);
         command.arg("worker").stdin(OwnedFd::from(theirs));
         // In its own group, it does not receive the terminal's Ctrl-C, and finishes its run.
