@@ -44,7 +44,7 @@ use super::{
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
-use crate::base::time::TICK;
+use crate::base::time::{Micros, SECOND, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::log_model::LogModel;
 use crate::cluster::raft_model::State;
@@ -52,6 +52,9 @@ use crate::env::archive::History;
 use crate::env::clock::Ticker;
 use crate::plan::Settings;
 use crate::plan::{Actor, Moment};
+
+/// The monotonic clocks of two processes differ by up to a day.
+const MAX_CLOCK_ORIGIN: Micros = 86_400 * SECOND;
 
 /// Short enough that some tokens expire during a run.
 const TOKEN_TTL: Ticks = Ticks::from_millis(1500);
@@ -66,6 +69,9 @@ pub(crate) fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> 
     host.boots += 1;
     host.removal_visible_at = None;
     let boot = host.boots;
+    let origin =
+        cluster.keyed_rng("clock origin").of(member as u64).of(boot).below(MAX_CLOCK_ORIGIN);
+    cluster.hosts[member].clock_origin = origin;
     releases::choose_release(cluster, member);
     cluster.hosts[member].process = Some(Process {
         boot,
@@ -195,7 +201,7 @@ fn assemble(
         arrivals: Vec::new(),
         is_timeout_forced: false,
         disks: super::disk_reports::Disks::default(),
-        observing: super::observations::Observing::new(&cluster.plan.settings),
+        observing: super::observations::Observing::new(cluster, member),
         ticker: Ticker::new(cluster.hosts[member].clock.local(cluster.now)),
         peer_links: links::new_peer_links(cluster, member),
         silent: Connections::of_members(SILENT_CONNECTIONS, TimeoutScale::default()),

@@ -57,6 +57,8 @@ pub(crate) struct KeepAliveStreams {
 pub(crate) struct Host {
     pub data: DataDirectory,
     pub clock: SkewClock,
+    /// What the monotonic clock of its process adds to `clock`. Each start has another origin.
+    pub clock_origin: Micros,
     /// The number of times that its process has started.
     pub boots: u64,
     /// Whether its WAL was ever fully initialized.

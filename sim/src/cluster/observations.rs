@@ -2,23 +2,32 @@
 //!
 //! They affect nothing but bandwidth, so only plans that check the diagnosis or slow links have them.
 
-use quorate_core::api::diagnosispb::View;
+use quorate_core::api::diagnosispb::{Observation, View};
 use quorate_core::diagnosis::{Observations, Observer};
 use quorate_core::types::Ticks;
 
 use super::{Cluster, streams};
 use crate::base::ids::id;
-use crate::plan::Settings;
+use crate::base::time::{MILLI, Micros};
 
 #[derive(Debug, Default)]
 pub(crate) struct Observing {
     pub observer: Observer,
     pub observations: Observations,
+    /// The random ID of the process.
+    process: u64,
+    started: Micros,
 }
 
 impl Observing {
-    pub(crate) fn new(settings: &Settings) -> Option<Box<Self>> {
-        (settings.diagnosis_check || settings.slow_link_check).then(Box::default)
+    pub(crate) fn new(cluster: &Cluster, member: usize) -> Option<Box<Self>> {
+        let settings = &cluster.plan.settings;
+        if !settings.diagnosis_check && !settings.slow_link_check {
+            return None;
+        }
+        let rng = cluster.keyed_rng("process").of(member as u64).of(cluster.hosts[member].boots);
+        let process = 1 + rng.below(u64::MAX);
+        Some(Box::new(Self { process, started: cluster.now, ..Self::default() }))
     }
 }
 
@@ -30,7 +39,11 @@ pub(crate) fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
         return;
     }
     observing.observer.learn_timeouts(&observing.observations);
-    let own = observing.observer.observe(&running.consensus, None);
+    let own = Observation {
+        process: observing.process,
+        uptime_ms: (cluster.now - observing.started) / MILLI,
+        ..observing.observer.observe(&running.consensus, None)
+    };
     for peer in 0..cluster.hosts.len() {
         streams::send_frame(cluster, member, peer, streams::Frame::Observation(own.clone().into()));
     }

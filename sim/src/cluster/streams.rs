@@ -229,5 +229,6 @@ fn channel(cluster: &mut Cluster, member: usize, peer: usize) -> Option<(&mut Ch
 }
 
 pub(crate) fn local_time(cluster: &Cluster, member: usize) -> Duration {
-    Duration::from_micros(cluster.hosts[member].clock.local(cluster.now))
+    let host = &cluster.hosts[member];
+    Duration::from_micros(host.clock_origin + host.clock.local(cluster.now))
 }

@@ -133,7 +133,7 @@ impl ProblemCauses {
                 let is_long = 2 * longest > plan.settings.election_timeout / 2;
                 is_long || plan.settings.bandwidth > 0 || is_cut_off
             }
-            // Simulated members observe none of these.
+            // These runs have one cluster, and its members observe none of the rest.
             Kind::SeparateClusters
             | Kind::Alarm
             | Kind::NotServing
