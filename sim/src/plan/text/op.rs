@@ -90,7 +90,7 @@ impl Request {
             "log-in" => Self::LogIn,
             step => match UserChange::read(step, words)? {
                 Some(change) => Self::Users(change),
-                None => match TxnOp::read(step, words)? {
+                None => match TxnOp::read(step, words, 0)? {
                     TxnOp::Put(put) => Self::Put(put),
                     TxnOp::Delete(delete) => Self::Delete(delete),
                     TxnOp::Range(range) => Self::Range(range),
@@ -127,12 +127,12 @@ impl fmt::Display for TxnOp {
 }
 
 impl TxnOp {
-    fn read(first: &str, words: &mut Words<'_>) -> Read<Self> {
+    fn read(first: &str, words: &mut Words<'_>, depth: usize) -> Read<Self> {
         Ok(match first {
             "put" => Self::Put(Put::read(words)?),
             "delete" => Self::Delete(Delete { keys: Keys::read(words)?, prev: words.flag("prev") }),
             "range" => Self::Range(Range::read(words)?),
-            "txn" => Self::Txn(Txn::read(words)?),
+            "txn" => Self::Txn(Txn::read(words, depth + 1)?),
             other => return Err(format!("unknown operation {other}; see docs/plans.md")),
         })
     }
@@ -218,7 +218,13 @@ impl fmt::Display for Txn {
 }
 
 impl Txn {
-    fn read(words: &mut Words<'_>) -> Read<Self> {
+    /// More than the server accepts, so that a plan can test its rejection.
+    const MAX_DEPTH: usize = 64;
+
+    fn read(words: &mut Words<'_>, depth: usize) -> Read<Self> {
+        if depth > Self::MAX_DEPTH {
+            return Err(format!("transactions can be nested at most {} deep", Self::MAX_DEPTH));
+        }
         let mut txn = Self::default();
         let mut more = words.flag("if");
         while more {
@@ -228,7 +234,7 @@ impl Txn {
         for (word, steps) in [("then", &mut txn.success), ("else", &mut txn.failure)] {
             let mut more = words.flag(word);
             while more {
-                steps.push(TxnOp::read(words.word()?, words)?);
+                steps.push(TxnOp::read(words.word()?, words, depth)?);
                 more = words.flag(";");
             }
         }

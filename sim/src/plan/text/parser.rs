@@ -7,6 +7,14 @@ use crate::plan::domain::{Domain as _, Number};
 use crate::plan::validation::{Line, Problem, Severity, problems};
 use crate::plan::{Fault, LinkLatency, Op, Plan, Setting, Settings, upgrade};
 
+/// The limit on the text that `repeat` lines stand for, and that of an experiment's variant.
+pub(crate) const MAX_EXPANDED_BYTES: usize = 2 << 20;
+/// The limit on the faults, and on the link latencies.
+const MAX_FAULTS: usize = 10_000;
+const MAX_OPERATIONS: usize = 50_000;
+/// A message quotes at most this many characters of a line.
+const MAX_QUOTED: usize = 200;
+
 /// A parsed plan, and what the user should know about its lines.
 #[derive(Clone, Debug, Default)]
 pub struct Parsed {
@@ -38,6 +46,8 @@ struct Parser<'a> {
     workload: u64,
     /// The operations that `repeat` lines have added.
     repeated: u64,
+    /// The length of their text.
+    repeated_bytes: usize,
 }
 
 /// The lines of the faults, or of the operations.
@@ -66,7 +76,7 @@ impl Parsed {
     /// # Errors
     /// The plan cannot run.
     pub fn lenient(text: &str) -> Result<Self, PlanError> {
-        let lines = lines(text);
+        let lines = lines(text).map_err(PlanError)?;
         match read_header(lines.first().map_or("", |(_, line)| line)).map_err(PlanError)? {
             "4" => Self::from_statements(&Statement::all(&lines[1..])),
             other => upgrade::read_plan(other, &lines[1..]),
@@ -83,9 +93,10 @@ impl Parsed {
             ops: Numbered::new("op", statements),
             workload: 0,
             repeated: 0,
+            repeated_bytes: 0,
         };
         for statement in statements {
-            if let Err(reason) = parser.read(statement) {
+            if let Err(reason) = parser.read(statement).and_then(|()| parser.check_size()) {
                 let reason = upgrade::explain(&statement.text).unwrap_or(reason);
                 return Err(PlanError(statement.message(&reason)));
             }
@@ -115,11 +126,20 @@ impl<'a> Statement<'a> {
     }
 }
 
-/// Returns the lines that are not blank, without their comments.
-pub(crate) fn lines(text: &str) -> Vec<Source<'_>> {
+/// Returns the lines that are not blank, without their comments. Their words reach terminals and
+/// plots, so a control character is an error.
+pub(crate) fn lines(text: &str) -> Read<Vec<Source<'_>>> {
     let lines = text.lines().flat_map(|line| line.split('\r'));
     let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
-    (1..).zip(lines).filter(|(_, line)| !line.is_empty()).collect()
+    let lines = Vec::from_iter((1..).zip(lines).filter(|(_, line)| !line.is_empty()));
+    let is_invalid =
+        |it: &char| (it.is_control() && *it != '\t') || "\u{fffe}\u{ffff}".contains(*it);
+    for (number, line) in &lines {
+        if let Some(found) = line.chars().find(is_invalid) {
+            return Err(format!("line {number}: remove the control character {found:?}"));
+        }
+    }
+    Ok(lines)
 }
 
 /// Returns the number of the format.
@@ -135,7 +155,14 @@ fn read_header(line: &str) -> Read<&str> {
 }
 
 pub(crate) fn message((number, line): Source<'_>, reason: &str) -> String {
-    format!("line {number}: {reason}: {line}")
+    format!("line {number}: {}: {}", shortened(reason, 2 * MAX_QUOTED), shortened(line, MAX_QUOTED))
+}
+
+fn shortened(text: &str, length: usize) -> String {
+    match text.char_indices().nth(length) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
 }
 
 impl<'a> Parser<'a> {
@@ -189,7 +216,27 @@ impl<'a> Parser<'a> {
         if self.repeated > max {
             return Err(format!("a plan can repeat at most {max} operations in total"));
         }
+        self.repeated_bytes +=
+            line.len().saturating_mul(count as usize).min(MAX_EXPANDED_BYTES + 1);
+        if self.repeated_bytes > MAX_EXPANDED_BYTES {
+            let limit = MAX_EXPANDED_BYTES >> 20;
+            return Err(format!("the repeated operations exceed the limit of {limit} MiB of text"));
+        }
         (0..count).try_for_each(|_| self.read_op(statement, &line))
+    }
+
+    fn check_size(&self) -> Read<()> {
+        let Plan { faults, latencies, ops, .. } = &self.parsed.plan;
+        for (count, limit, what) in [
+            (faults.len(), MAX_FAULTS, "faults"),
+            (latencies.len(), MAX_FAULTS, "link latencies"),
+            (ops.len() + self.workload as usize, MAX_OPERATIONS, "operations"),
+        ] {
+            if count > limit {
+                return Err(format!("a plan can have at most {limit} {what}"));
+            }
+        }
+        Ok(())
     }
 
     fn finish(mut self) -> Read<Parsed> {

@@ -107,9 +107,17 @@ fn optional(value: Option<impl ToString>) -> String {
 }
 
 fn csv_line(variant: &[String], row: &[String]) -> String {
-    let quote = |cell: &String| match cell.contains([',', '"', '\n']) {
-        true => format!("\"{}\"", cell.replace('"', "\"\"")),
-        false => cell.clone(),
-    };
-    variant.iter().chain(row).map(quote).collect::<Row>().join(",")
+    variant.iter().chain(row).map(|text| csv_cell(text)).collect::<Row>().join(",")
+}
+
+/// A spreadsheet takes a cell that begins with an operator for a formula, unless it is a number.
+fn csv_cell(text: &str) -> String {
+    let is_number = text.trim_end_matches('%').parse::<f64>().is_ok_and(f64::is_finite);
+    let prefix = if text.starts_with(['=', '+', '-', '@']) && !is_number { "'" } else { "" };
+    // Some locales split cells at a semicolon.
+    if text.contains([',', ';', '\t', '"', '\n']) {
+        format!("\"{prefix}{}\"", text.replace('"', "\"\""))
+    } else {
+        format!("{prefix}{text}")
+    }
 }

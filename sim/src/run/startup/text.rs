@@ -15,6 +15,7 @@ use std::str::FromStr;
 
 use super::plan::{Action, Interruption, MACHINES, MAX_OVERLAP, StartupPlan, Step};
 use super::validation::validate;
+use crate::plan::text::parser::lines;
 use crate::plan::words;
 
 const HEAD: &str = "quorate startup plan 1";
@@ -34,6 +35,8 @@ words! {
     }
 }
 
+const MAX_LINES: usize = 10_000;
+
 impl StartupPlan {
     /// Parses a plan. Also returns a warning for each line that does not do what it says, but that
     /// earlier releases accepted.
@@ -41,16 +44,17 @@ impl StartupPlan {
     /// # Errors
     /// A line is malformed, or any other line cannot do what it says.
     pub fn parse_with_warnings(text: &str) -> Result<(Self, Vec<String>), ParseError> {
-        let lines = text.lines();
-        let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
-        let mut lines = lines.zip(1..).filter(|(line, _)| !line.is_empty());
-        if lines.next().is_none_or(|(line, _)| line != HEAD) {
+        let mut lines = lines(text).map_err(ParseError)?.into_iter();
+        if lines.len() > MAX_LINES {
+            return Err(ParseError(format!("a startup plan can have at most {MAX_LINES} lines")));
+        }
+        if lines.next().is_none_or(|(_, line)| line != HEAD) {
             return Err(ParseError(format!("a startup plan begins with the line \"{HEAD}\"")));
         }
         let mut plan = Self { seed: 0, members: 1, steps: Vec::new() };
         let (mut settings, mut step_lines, mut warnings) =
             (BTreeMap::new(), Vec::new(), Vec::new());
-        for (line, at) in lines {
+        for (at, line) in lines {
             let failed = |cause| ParseError(format!("line {at}: {cause}"));
             let words: Vec<&str> = line.split_whitespace().collect();
             if let Some(setting) = Setting::ALL.iter().find(|it| it.word() == words[0]) {

@@ -3,17 +3,21 @@
 //! Every variant is validated before any runs. Its lines keep their numbers in the file, so the
 //! errors of the plan parser point to what the user wrote.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::str::FromStr;
 
 use super::{Experiment, ExperimentError, LeaderCrash, Model, cluster, variant_name};
-use crate::plan::text::parser::{Source, lines, message};
+use crate::plan::text::parser::{MAX_EXPANDED_BYTES, Source, lines, message};
 use crate::plan::upgrade;
 
 const DEFAULT_SEEDS: Range<u64> = 1..21;
 /// A plot has a row for each variant.
 const MAX_VARIANTS: usize = 256;
 const MAX_AXES: usize = 8;
+const MAX_LINES: usize = 20_000;
+/// The limit on the characters of a name or a label.
+const MAX_LABEL: usize = 200;
 /// A variant adds these lines to the common ones. Any other replaces the one with its keyword.
 const REPEATABLE: [&str; 5] = ["fault", "op", "repeat", "link-latency", "expect"];
 
@@ -47,7 +51,10 @@ impl FromStr for Experiment {
 }
 
 fn parse(text: &str) -> Result<Experiment, String> {
-    let lines = lines(text);
+    let lines = lines(text)?;
+    if lines.len() > MAX_LINES {
+        return Err(format!("an experiment can have at most {MAX_LINES} lines"));
+    }
     let header = lines.first().map_or("", |(_, line)| line);
     if !header.split_whitespace().eq(["quorate", "experiment", "2"])
         && !upgrade::is_old_experiment(header)
@@ -115,6 +122,7 @@ impl<'a> Grid<'a> {
             if axis.values.iter().any(|value| value.label == label) {
                 return Err(format!("{label} is listed twice"));
             }
+            check_label(label)?;
             let setting = (name == word).then(|| (number, format!("{name} {label}")));
             axis.values.push(Value { label, lines: setting.into_iter().collect() });
         }
@@ -127,6 +135,7 @@ impl<'a> Grid<'a> {
         if label.is_empty() {
             return Err("expected \"case AXIS LABEL: LINE\"".to_owned());
         }
+        check_label(label)?;
         let lines = body.split('|').map(str::trim).filter(|line| !line.is_empty());
         let lines = lines.map(|line| (number, line.to_owned()));
         let values = &mut self.axis(name, true)?.values;
@@ -144,6 +153,7 @@ impl<'a> Grid<'a> {
         if name.is_empty() || split_name(name).0 != name {
             return Err("a name consists of letters, digits and hyphens".to_owned());
         }
+        check_label(name)?;
         let index = self.axes.iter().position(|axis| axis.name == name).unwrap_or(self.axes.len());
         match self.axes.get(index) {
             None => self.axes.push(Axis { name, has_cases, values: Vec::new() }),
@@ -164,13 +174,17 @@ impl<'a> Grid<'a> {
 
     fn model(&self, header: &str, values: &[&Value<'_>]) -> Result<Model, String> {
         let own = values.iter().flat_map(|it| &it.lines).map(|(number, line)| (*number, &**line));
+        let replaced = BTreeSet::from_iter(own.clone().map(|(_, line)| first_word(line).0));
         let stays = |(_, line): &Source<'_>| {
             let keyword = first_word(line).0;
-            REPEATABLE.contains(&keyword) || own.clone().all(|it| first_word(it.1).0 != keyword)
+            REPEATABLE.contains(&keyword) || !replaced.contains(keyword)
         };
         let mut lines: Vec<Line> = Vec::new();
-        for source in self.common.iter().copied().filter(stays).chain(own.clone()) {
-            lines.push((source.0, self.substitute(source, values)?));
+        let mut remaining = MAX_EXPANDED_BYTES;
+        for source in self.common.iter().copied().filter(stays).chain(own) {
+            let line = self.substitute(source, values, remaining)?;
+            remaining -= line.len();
+            lines.push((source.0, line));
         }
         // A client sends its operations in the order of the file.
         lines.sort_by_key(|(number, _)| *number);
@@ -189,17 +203,36 @@ impl<'a> Grid<'a> {
         }
     }
 
-    /// Replaces each `$name` with the variant's value on that axis.
-    fn substitute(&self, source: Source<'_>, values: &[&Value<'_>]) -> Result<String, String> {
+    /// Replaces each `$name` with the variant's value on that axis, within `limit` bytes.
+    fn substitute(
+        &self,
+        source: Source<'_>,
+        values: &[&Value<'_>],
+        limit: usize,
+    ) -> Result<String, String> {
         let mut parts = source.1.split('$');
         let mut line = parts.next().unwrap_or_default().to_owned();
         for (name, rest) in parts.map(split_name) {
             let axis = self.axes.iter().position(|axis| axis.name == name);
             let axis = axis.ok_or_else(|| message(source, &format!("no line varies ${name}")))?;
             line.extend([values[axis].label, rest]);
+            if line.len() > limit {
+                break;
+            }
+        }
+        if line.len() > limit {
+            let reason = format!("a variant exceeds the limit of {} MiB", MAX_EXPANDED_BYTES >> 20);
+            return Err(message(source, &reason));
         }
         Ok(line)
     }
+}
+
+fn check_label(label: &str) -> Result<(), String> {
+    if label.chars().count() > MAX_LABEL {
+        return Err(format!("a name or a label can have at most {MAX_LABEL} characters"));
+    }
+    Ok(())
 }
 
 /// Removes the line with this keyword, and parses the rest of it.
