@@ -9,6 +9,7 @@
 //! Planted bugs show that the simulator finds anticipated bugs; mutants test it against
 //! unanticipated ones. A surviving mutant is either equivalent, or reveals a gap in the simulator.
 
+mod changes;
 mod coverage;
 mod detect;
 mod draw;
@@ -28,6 +29,7 @@ use std::thread;
 
 use clap::Parser;
 
+use crate::changes::Changes;
 use crate::detect::Detectors;
 use crate::draw::{Mutant, draw};
 use crate::equivalents::Equivalents;
@@ -49,6 +51,9 @@ struct Options {
     /// Mutate only files whose path contains this text.
     #[arg(long, default_value = "")]
     within: String,
+    /// Mutate only the lines that differ from this commit.
+    #[arg(long, value_name = "COMMIT")]
+    since: Option<String>,
     /// Run only the mutants with these numbers in the report.
     #[arg(long, value_delimiter = ',')]
     only: Vec<usize>,
@@ -83,10 +88,17 @@ fn run_mutants(options: &Options) -> Result<(), FatalError> {
     let folder =
         options.folder.canonicalize().map_err(|error| FatalError::file(&options.folder, &error))?;
     let tree = Tree::copy(Path::new("."), &folder)?;
+    let mut possible = all_mutants(&tree, &options.within)?;
+    if let Some(commit) = &options.since {
+        let changes = Changes::since(commit, Path::new("."))?;
+        possible.retain(|mutant| changes.contain(mutant, &tree.sources[&mutant.file]));
+    }
+    if possible.is_empty() {
+        return Err(FatalError("the selected lines of the core have nothing to mutate".to_owned()));
+    }
     eprintln!("building the core with {} mutants", options.count);
     // Draw extra mutants, because about a fifth do not compile.
-    let drawn =
-        draw(all_mutants(&tree, &options.within)?, options.seed, options.count * 3 / 2 + 10);
+    let drawn = draw(possible, options.seed, options.count * 3 / 2 + 10);
     let mutants = tree.instrument(drawn, options.count)?;
     let detectors = Detectors::build(&tree, options.seeds.clone())?;
     let equivalents = Equivalents::read(include_str!("../equivalent.txt"));
