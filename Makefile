@@ -122,12 +122,12 @@ experiment: ## Measure a plan over a grid of settings, as CSV and SVG (NAME=figu
 chaos: export QUORATE_CHAOS_BEFORE := $(value BEFORE)
 chaos: export QUORATE_CHAOS_AFTER := $(value AFTER)
 chaos: export QUORATE_CHAOS_COMMAND := $(value CMD)
-chaos: ## Run any etcd application against a simulated cluster with faults (CMD='...' SEEDS=1..11 FAULT_SECONDS=20 WARM_UP=n BEFORE='...' AFTER='...' REPEAT=1 STRICT=1 TIMEOUT=80 BASE_PORT=n)
+chaos: ## Run any etcd application against a simulated cluster with faults (CMD='...' SEEDS=1..11 FAULT_SECONDS=20 WARM_UP=n BEFORE='...' AFTER='...' REPEAT=1 ALLOW=findings TIMEOUT=80 BASE_PORT=n)
 	cargo build $(WORKSPACE) --bin quorate-chaos
 	@unset MAKEFLAGS MAKELEVEL; exec "$(BUILT)/quorate-chaos" --out="$${OUT:-$(BUILD_DIR)/timelines}" \
 	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seeds $(SEED))) \
 	  $(if $(FAULT_SECONDS),--fault-seconds $(FAULT_SECONDS)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) \
-	  $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(REPEAT),--repeat $(REPEAT)) $(if $(filter-out 0,$(STRICT)),--strict) \
+	  $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(REPEAT),--repeat $(REPEAT)) $(call option,--allow,ALLOW) \
 	  $(if $(value BEFORE),--before "$$QUORATE_CHAOS_BEFORE") $(if $(value AFTER),--after "$$QUORATE_CHAOS_AFTER") \
 	  $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(if $(value CMD),-- sh -c "$$QUORATE_CHAOS_COMMAND")
 
@@ -179,15 +179,18 @@ traces: ## Regenerate the golden traces and the reference of plan settings; revi
 	INSTA_UPDATE=always cargo test $(WORKSPACE) --exclude quorate-testkit --lib the_reference_has_the_current_settings
 
 ##@ For maintainers
-.PHONY: bugs mutants coverage fuzz counts upgrade build-times
+.PHONY: bugs track-record mutants coverage fuzz counts upgrade build-times
 
 # QUICK=1 begins with the recorded seed of each bug, RECORD=1 records those that find one.
 bugs: ## Verify that the simulator finds every planted bug (BUG=name SHRINK=seconds QUICK=1 RECORD=1 RELEASE=1)
 	$(PLANTED) bugs $(if $(BUG),--bug $(BUG)) \
 	  $(if $(SHRINK),--seconds $(SHRINK)) $(if $(QUICK),--quick) $(if $(RECORD),--record)
 
-mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
-	cargo run -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
+track-record: ## Measure the planted bugs that re-create public ones, for docs/track-record.md (QUICK=1)
+	$(PLANTED) track-record $(if $(QUICK),--quick)
+
+mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 SINCE=commit ONLY=3,7)
+	cargo run -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY)) $(call option,--since,SINCE)
 
 coverage: ## Run many seeds, and list the lines of the core that none has reached (SEEDS=1..10001)
 	@sim/coverage.sh $(if $(filter-out file,$(origin SEEDS)),$(SEEDS),1..10001)

@@ -23,7 +23,8 @@ fn main() -> Result<()> {
     let invariants = fs::read_to_string("src/base/violation.rs")?;
     let mut entries = String::new();
     for bug in Catalog::read(Path::new(".."))?.bugs {
-        let Bug { name, about, file, breaks, seed, needs_locks, needs_worlds, is_mistake } = bug;
+        let Bug { name, about, origin, file, breaks, seed, needs_locks, needs_worlds, is_mistake } =
+            bug;
         if let Some(unknown) = breaks.iter().find(|it| !invariants.contains(&format!(" {it} = "))) {
             let list = "sim/src/base/violation.rs";
             return Err(format!("{file}: bug {name}: {list} has no invariant {unknown}").into());
@@ -31,7 +32,8 @@ fn main() -> Result<()> {
         let breaks: Vec<String> = breaks.iter().map(|it| format!("Invariant::{it}")).collect();
         writeln!(
             entries,
-            "Entry {{ name: {name:?}, about: {about:?}, file: {file:?}, breaks: &[{}], \
+            "Entry {{ name: {name:?}, about: {about:?}, origin: {origin:?}, file: {file:?}, \
+             breaks: &[{}], \
              seed: {seed:?}, needs_locks: {needs_locks}, needs_worlds: {needs_worlds}, \
              is_mistake: {is_mistake} }},",
             breaks.join(", ")

@@ -1,7 +1,7 @@
 //! The command line of the simulator.
 //!
 //! Exit codes: 0 if all invariants held or a failure was shrunk; 1 on a violation; 2 if the command
-//! could not run or stdout was closed.
+//! could not run, reached no verdict, or found stdout closed.
 
 /// Like `println!`, but exits if stdout is closed.
 macro_rules! say {
@@ -25,6 +25,7 @@ mod cli {
     pub(crate) mod speed;
     pub(crate) mod startup;
     pub(crate) mod sweep;
+    pub(crate) mod track_record;
     pub(crate) mod worker;
 }
 #[path = "../bugs/src/text_file.rs"]
@@ -39,6 +40,7 @@ use std::process::{self, ExitCode};
 use clap::{Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::base::bug::Bug;
+use quorate_sim::base::violation::{Invariant, Violation};
 use quorate_sim::run::{Engine, engine};
 use quorate_sim::search::bugs;
 
@@ -61,6 +63,8 @@ enum Command {
     Sweep(cli::sweep::SweepArgs),
     /// Enable each planted bug in turn, find a seed that detects it, and shrink that seed's plan.
     Bugs(cli::bugs::BugsArgs),
+    /// Measure the planted bugs that re-create public ones, and write docs/track-record.md.
+    TrackRecord(cli::track_record::TrackRecordArgs),
     /// Reduce a failing plan to a minimal one, save it with its page, and explain it.
     Shrink(cli::shrink::ShrinkArgs),
     /// Model-check a small cluster: visit every reachable state within the given bounds.
@@ -102,6 +106,7 @@ fn main() -> ExitCode {
         Command::Run(args) => cli::run::run_one(&args),
         Command::Sweep(args) => cli::sweep::run_many(&args),
         Command::Bugs(hunts) => cli::bugs::hunt_all(&hunts),
+        Command::TrackRecord(args) => cli::track_record::write_page(&args),
         Command::Shrink(failing) => cli::shrink::shrink_one(&failing),
         Command::Exhaust(args) => cli::exhaust::exhaust(&args),
         Command::Explore(args) => cli::explore::explore(&args),
@@ -138,6 +143,23 @@ fn check_build(engine: Engine, planted: Option<Bug>) -> Result<(), CliError> {
         return Err(CliError(bugs::NOT_PLANTED.to_owned()));
     }
     Ok(())
+}
+
+/// The result of a command that has neither found a violation nor shown that there is none.
+fn no_verdict(reason: &str) -> CliError {
+    CliError(format!("no verdict: {reason}"))
+}
+
+/// Passes if there are no violations. An undecided check alone is not a failure.
+fn conclude<'a>(violations: impl IntoIterator<Item = &'a Violation>) -> CliResult {
+    let mut result = Ok(true);
+    for violation in violations {
+        if violation.invariant != Invariant::Undecided {
+            return Ok(false);
+        }
+        result = Err(no_verdict(&violation.what));
+    }
+    result
 }
 
 fn file_error(file: &Path, reason: &dyn Display) -> CliError {

@@ -7,6 +7,7 @@ use std::{env, fmt, fs, io, thread};
 
 use quorate_seeds::SEEDS_VARIABLE;
 use quorate_sim::base::shell::quote;
+use quorate_sim::base::violation::{Invariant, Violation};
 
 /// Which side of a test has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,6 +17,8 @@ pub enum Culprit {
     Application,
     /// The cluster violated an invariant. This is a bug in Quorate or its simulator.
     Cluster,
+    /// The check of the clients' history reached its limit, so the test has no verdict.
+    Checker,
 }
 
 /// The first seed that failed.
@@ -46,10 +49,21 @@ pub(crate) struct Details {
 }
 
 impl Culprit {
+    /// Returns the side that a violation blames, and its description.
+    pub(crate) fn of(violation: &Violation) -> (Self, String) {
+        if violation.invariant == Invariant::Undecided {
+            return (Self::Checker, violation.what.clone());
+        }
+        (Self::Cluster, format!("violation of {violation}"))
+    }
+
     pub(crate) fn advice(self) -> &'static str {
         match self {
             Self::Application => "",
             Self::Cluster => "This is a bug in Quorate or its simulator. Please report it.\n",
+            Self::Checker => {
+                "Shorten the run, or let the application read or watch what it writes.\n"
+            }
         }
     }
 }
@@ -59,6 +73,7 @@ impl fmt::Display for Culprit {
         f.write_str(match self {
             Self::Application => "the application",
             Self::Cluster => "the cluster",
+            Self::Checker => "the history check",
         })
     }
 }

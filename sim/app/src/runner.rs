@@ -312,9 +312,13 @@ impl Test {
             }
         };
         let (culprit, message, time) = match (&outcome.verdict, error) {
+            (Err(violation), Some(error)) if violation.invariant == Invariant::Undecided => {
+                (Culprit::Application, error, time)
+            }
             (Err(violation), _) if violation.invariant != Invariant::Application => {
                 let time = Duration::from_micros(violation.time.unwrap_or(outcome.simulated));
-                (Culprit::Cluster, format!("violation of {violation}"), time)
+                let (culprit, message) = Culprit::of(violation);
+                (culprit, message, time)
             }
             (_, Some(error)) => {
                 outcome.history = None; // It would repeat each call, as its member saw it.

@@ -17,8 +17,11 @@ pub(crate) struct Catalog {
 #[derive(Default)]
 pub(crate) struct Bug {
     pub name: String,
-    /// The description, followed by the origin.
+    /// The description.
     pub about: String,
+    /// The issues, the paper or the rule that it comes from.
+    #[allow(dead_code, reason = "only the build script reads it")]
+    pub origin: String,
     /// The file that has the description.
     pub file: String,
     /// Variants of `Invariant`.
@@ -123,7 +126,7 @@ impl Catalog {
                 }
                 ("needs", Some(bug)) if rest == "locks" => self.bugs[bug].needs_locks = true,
                 ("needs", Some(bug)) if rest == "worlds" => self.bugs[bug].needs_worlds = true,
-                ("origin", Some(bug)) => self.bugs[bug].about += &format!(" Origin: {rest}."),
+                ("origin", Some(bug)) => self.bugs[bug].origin = rest.into(),
                 ("in", Some(_)) => start_edit(Mode::Switched, Some(rest))?,
                 ("always", _) => start_edit(Mode::Unconditional, rest.strip_prefix("in "))?,
                 ("after", _) => start_edit(Mode::AfterItem, Some(rest))?,

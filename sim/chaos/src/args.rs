@@ -5,8 +5,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Parser, value_parser};
 use quorate_seeds::parse_seeds;
+use quorate_sim_app::live::Mistake;
 
 /// The distance between the members' ports, as in `make run`.
 pub(crate) const PORT_STEP: u16 = 10;
@@ -22,7 +24,8 @@ const RERUNS: u32 = 5;
 /// The program gets ETCD_ENDPOINTS and ETCDCTL_ENDPOINTS (URLs, separated by commas),
 /// QUORATE_CHAOS_SEED, QUORATE_CHAOS_FAULT_SECONDS and QUORATE_CHAOS_FAULTS_ENDED (a file that
 /// exists once the faults have ended). A seed repeats its choices, but not the
-/// program's timing. The exit code is 1 if a seed fails, and 2 if none could be run.
+/// program's timing. The exit code is 1 if a seed fails, and 2 if none could be run, if a run
+/// never connected, or if no run met a fault.
 #[derive(Parser)]
 #[command(version)]
 pub(crate) struct Args {
@@ -44,9 +47,9 @@ pub(crate) struct Args {
     /// Run each seed this many times [default: 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), requires = "command")]
     repeat: Option<u32>,
-    /// Fail a seed that has a finding, such as a dead watch
-    #[arg(long, requires = "command")]
-    pub strict: bool,
+    /// Only warn of these kinds of findings, separated by commas
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = mistakes(), requires = "command")]
+    pub allow: Vec<Mistake>,
     /// Kill the program's process group and fail after this time [default: 60 after the faults]
     #[arg(long, value_name = "SECONDS", value_parser = parse_seconds, requires = "command")]
     timeout: Option<u32>,
@@ -100,7 +103,7 @@ impl Args {
         words.extend(self.warm_up.map(|it| format!("--warm-up {it}")));
         words.extend(self.before.iter().map(|it| format!("--before {}", quoted(it))));
         words.extend(self.after.iter().map(|it| format!("--after {}", quoted(it))));
-        words.extend(self.strict.then(|| "--strict".to_owned()));
+        words.extend(self.allow.iter().map(|it| format!("--allow {}", it.name())));
         words.extend(self.timeout.map(|it| format!("--timeout {it}")));
         words.extend(self.base_port.map(|it| format!("--base-port {it}")));
         words.push(format!("--out {} --", quoted(self.out.as_os_str())));
@@ -116,6 +119,12 @@ fn seconds(count: u32) -> Duration {
 fn quoted(word: &OsStr) -> String {
     let word = word.to_string_lossy();
     shlex::try_quote(&word).expect("an argument or a path has no NUL byte").into_owned()
+}
+
+fn mistakes() -> impl TypedValueParser<Value = Mistake> {
+    PossibleValuesParser::new(Mistake::ALL.map(Mistake::name)).map(|name| {
+        Mistake::ALL.into_iter().find(|it| it.name() == name).expect("it is a possible value")
+    })
 }
 
 fn parse_seconds(text: &str) -> Result<u32, &'static str> {

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use clap::Parser as _;
-use quorate_sim_app::live::{LiveCluster, Verdict};
+use quorate_sim_app::live::{Doubt, LiveCluster, Verdict};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -79,28 +79,51 @@ async fn wait_for(kind: SignalKind) -> io::Result<i32> {
     Ok(128 + kind.as_raw_value())
 }
 
-/// Runs the program until a seed fails. Returns whether all have passed.
+/// How a run has ended.
+enum Ending {
+    Passed,
+    Failed,
+    Doubtful(Doubt),
+}
+
+/// Runs the program until a seed fails. Returns whether it has passed, or an error if the runs
+/// allow no verdict.
 async fn test(args: &Args) -> io::Result<bool> {
     let runs = args.seeds().flat_map(|seed| (1..=args.runs()).map(move |run| (seed, run)));
+    let (mut passed, mut doubts) = (0, Vec::new());
     for (seed, run) in runs.take_while(|_| INTERRUPTED.get().is_none()) {
-        if !test_seed(args, seed, run).await? {
-            say!("repeat: {}", args.repeat_command(seed));
-            say!(
-                "A seed repeats its choices, but not the program's timing, so it may pass next time."
-            );
-            return Ok(false);
+        match test_seed(args, seed, run).await? {
+            Ending::Passed => passed += 1,
+            Ending::Doubtful(doubt) => doubts.push(doubt),
+            Ending::Failed => {
+                say!("repeat: {}", args.repeat_command(seed));
+                say!(
+                    "A seed repeats its choices, but not the program's timing, so it may pass next time."
+                );
+                return Ok(false);
+            }
         }
     }
+    if doubts.is_empty() || INTERRUPTED.get().is_some() {
+        return Ok(true);
+    }
+    // A short program may miss the faults of some seeds by chance.
+    let is_decisive =
+        |doubt: &&Doubt| passed == 0 || matches!(doubt, Doubt::Unseen | Doubt::Undecided);
+    if let Some(doubt) = doubts.iter().find(is_decisive) {
+        return Err(io::Error::other(format!("no verdict: {doubt}")));
+    }
+    say!("{passed} of {} runs passed; the others tested nothing", passed + doubts.len());
     Ok(true)
 }
 
-async fn test_seed(args: &Args, seed: u64, run: u32) -> io::Result<bool> {
+async fn test_seed(args: &Args, seed: u64, run: u32) -> io::Result<Ending> {
     let (mut cluster, started) = (start_cluster(args, seed)?, Instant::now());
     let error = Trial::new(args, seed, &mut cluster)?.run().await?;
     let (seconds, command) = (started.elapsed().as_secs_f64(), args.repeat_command(seed));
-    let is_strict = args.strict;
-    let Verdict { calls, faults, warnings, failure, page, .. } =
-        spawn_blocking(move || cluster.stop(error, is_strict, &command)).await?;
+    let allowed = args.allow.clone();
+    let Verdict { calls, faults, warnings, failure, doubt, is_checked, page, .. } =
+        spawn_blocking(move || cluster.stop(error, &allowed, &command)).await?;
     let which =
         if args.runs() > 1 { format!("run {run} of {}: ", args.runs()) } else { String::new() };
     if let Some(explanation) = &failure {
@@ -112,10 +135,27 @@ async fn test_seed(args: &Args, seed: u64, run: u32) -> io::Result<bool> {
     if let Some(page) = page {
         write_timeline(args, seed, run, &page)?;
     }
-    if failure.is_none() {
-        say!("seed {seed}: {which}passed in {seconds:.1} s (calls: {calls}, faults: {faults})");
+    let facts = format!("in {seconds:.1} s (calls: {calls}, faults: {faults})");
+    let mut unchecked = Vec::new();
+    match doubt {
+        Some(Doubt::NoFault) if args.fault_time().is_zero() => {
+            unchecked.push("faults, because of --fault-seconds 0");
+        }
+        Some(doubt) => {
+            say!("seed {seed}: {which}no verdict {facts}: {doubt}");
+            return Ok(Ending::Doubtful(doubt));
+        }
+        None if failure.is_some() => return Ok(Ending::Failed),
+        None => {}
     }
-    Ok(failure.is_none())
+    say!("seed {seed}: {which}passed {facts}");
+    if !is_checked {
+        unchecked.push("Quorate's own invariants, because the run was too long or too large");
+    }
+    if !unchecked.is_empty() {
+        say!("seed {seed}: not checked: {}", unchecked.join("; "));
+    }
+    Ok(Ending::Passed)
 }
 
 /// Serves one cluster, until it fails or a signal arrives.
@@ -139,7 +179,7 @@ async fn serve(args: &Args) -> io::Result<bool> {
         }
         sleep(POLL).await;
     }
-    let verdict = spawn_blocking(|| cluster.stop(None, false, "")).await?;
+    let verdict = spawn_blocking(|| cluster.stop(None, &[], "")).await?;
     say!("seed {seed}: {}", verdict.failure.unwrap_or_default().trim_end());
     Ok(false)
 }

@@ -70,7 +70,11 @@ impl Playground {
         match request {
             PageRequest::About => {
                 let bugs = Bug::all().filter(|_| has_planted_bugs());
-                let bugs: Vec<_> = bugs.map(|bug| (bug.name(), bug.about(), bug.file())).collect();
+                let about = |bug: Bug| match bug.origin() {
+                    "" => bug.about().to_owned(),
+                    origin => format!("{} Origin: {origin}.", bug.about()),
+                };
+                let bugs: Vec<_> = bugs.map(|bug| (bug.name(), about(bug), bug.file())).collect();
                 Ok(
                     json!({ "cluster": lessons::CLUSTER, "lessons": lessons::LESSONS, "bugs": bugs }),
                 )

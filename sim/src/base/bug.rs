@@ -15,6 +15,7 @@ pub struct Bug(usize);
 struct Entry {
     name: &'static str,
     about: &'static str,
+    origin: &'static str,
     file: &'static str,
     breaks: &'static [Invariant],
     seed: Option<u64>,
@@ -41,10 +42,16 @@ impl Bug {
         CATALOG[self.0].name
     }
 
-    /// Returns the bug's description and origin.
+    /// Returns the bug's description.
     #[must_use]
     pub fn about(self) -> &'static str {
         CATALOG[self.0].about
+    }
+
+    /// Returns the issues, the paper or the rule that the bug comes from, or an empty string.
+    #[must_use]
+    pub fn origin(self) -> &'static str {
+        CATALOG[self.0].origin
     }
 
     /// Returns the file that defines the bug, relative to the workspace.

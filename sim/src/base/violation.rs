@@ -182,6 +182,8 @@ invariants! {
     NoMissedWakeup = "no missed wakeup",
     /// An idle member holds nothing that only work in progress needs.
     NoLeak = "no resource leak",
+    /// The linearizability search reaches a verdict within its budget.
+    Undecided = "decided history",
     /// A component that is simulated alone keeps the guarantee that the verdict names.
     SmallWorlds = "component guarantee",
     /// No assertion fails, and nothing panics.

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal as _};
 
 use quorate_sim::base::counters::{Counter, Counters};
+use quorate_sim::base::violation::Invariant;
 use quorate_sim::run::Outcome;
 
 const WIDTH: usize = 118;
@@ -11,13 +12,19 @@ pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
-/// Prints the counters, the verdict and the hash of a run.
-pub(crate) fn show_outcome(outcome: &Outcome) {
-    let mut text = outcome.to_string();
-    if is_terminal() {
-        text = text.replacen(&outcome.counters.to_string(), &paragraph(&outcome.counters), 1);
-    }
-    say!("{text}");
+/// Prints the counters, the verdict and the hash of a run. `doubt` is why its pass proves nothing.
+pub(crate) fn show_outcome(outcome: &Outcome, doubt: Option<&str>) {
+    let counters = &outcome.counters;
+    let counters = if is_terminal() { paragraph(counters) } else { counters.to_string() };
+    let verdict = match (&outcome.verdict, doubt) {
+        (Ok(()), None) => "everything held".to_owned(),
+        (Ok(()), Some(reason)) => format!("none, because {reason}"),
+        (Err(it), _) if it.invariant == Invariant::Undecided => {
+            format!("none, because {}", it.what)
+        }
+        (Err(violation), _) => format!("VIOLATION of {violation}"),
+    };
+    say!("{counters}verdict: {verdict}\nhash: {:016x}", outcome.hash);
 }
 
 /// Lists the counters that are not zero, several to a line.

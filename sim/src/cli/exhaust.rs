@@ -11,7 +11,11 @@ use quorate_sim::run::Engine;
 use quorate_sim::search::model_check::{Bounds, UNSOUND, search};
 use quorate_sim::search::parallel::in_order;
 
-use crate::{CliError, CliResult, check_build};
+use crate::{CliError, CliResult, check_build, no_verdict};
+
+/// What the model leaves out, whatever its bounds.
+const OMITTED: &str = "leases, multi-chunk snapshots, a second read round, batched inputs, apply \
+                       lag, events during a pre-vote, and slow disks after the last crash";
 
 /// What to try.
 #[derive(Args)]
@@ -36,15 +40,27 @@ pub(crate) fn exhaust(args: &ExhaustArgs) -> CliResult {
     let searches = if args.all { args.bounds.each_alone() } else { vec![args.bounds] };
     let cpus = thread::available_parallelism().map_or(1, usize::from);
     let (mut failure, mut states, start) = (None, 0, Instant::now());
+    let mut incomplete = 0;
     let run_search = |bounds: &Bounds| (*bounds, search(bounds, args.planted));
     in_order(&searches, cpus, run_search, |(bounds, report)| {
         say!("{bounds}\n{report}\n");
+        incomplete += usize::from(!report.is_exhausted);
         failure = failure.take().or(report.violation);
         states += report.states;
     });
     let elapsed = start.elapsed().as_secs_f64();
     say!("{states} states, {} searches, {elapsed:.1} s{}", searches.len(), peak_memory());
-    let Some((violation, path)) = failure else { return Ok(true) };
+    let Some((violation, path)) = failure else {
+        if incomplete > 0 {
+            return Err(no_verdict(&format!(
+                "{incomplete} of {} searches stopped at a limit; raise --states or --seconds, or \
+                 lower the bounds",
+                searches.len()
+            )));
+        }
+        say!("not checked: {OMITTED}");
+        return Ok(true);
+    };
     let bounds = env::args().skip(2).collect::<Vec<_>>().join(" ");
     let bounds = args.planted.map_or(bounds.clone(), |bug| {
         bounds.replace("--bug=", "--bug ").replace(&format!("--bug {bug}"), "")

@@ -8,8 +8,8 @@ use clap::Args;
 use quorate_sim::report::experiment::{problems, table, write};
 use quorate_sim::search::experiment::Experiment;
 
-use super::source::{IgnoreArg, read_text, show_ignored, warn};
-use crate::{CliError, CliResult, file_error, progress, show};
+use super::source::{IDLE_FAULTS, IgnoreArg, read_text, show_ignored, warn};
+use crate::{CliError, CliResult, conclude, file_error, no_verdict, progress, show};
 
 #[derive(Args)]
 pub(crate) struct ExperimentArgs {
@@ -60,7 +60,11 @@ pub(crate) fn experiment(args: &ExperimentArgs) -> CliResult {
     problems(&results, &out).iter().for_each(|problem| eprintln!("{problem}"));
     written.map_err(|error| file_error(&out, &error))?;
     say!("{} runs; CSV files and plots: {}", experiment.run_count(), out.display());
-    Ok(results.passed())
+    if results.passed() && results.has_only_idle_faults() {
+        return Err(no_verdict(IDLE_FAULTS));
+    }
+    let runs = results.variants.iter().flat_map(|variant| &variant.runs);
+    conclude(runs.filter_map(|run| run.violation.as_ref()))
 }
 
 fn not_found(reason: &str) -> CliError {

@@ -18,7 +18,7 @@ use quorate_sim::search::shrink::Budget;
 
 use super::bugs::read_seeds;
 use super::shrink::runs_bar;
-use crate::{CliError, CliResult, check_build, file_error};
+use crate::{CliError, CliResult, check_build, conclude, file_error};
 
 /// The default of `--runs` with `--compare`.
 const DEFAULT_MAX_RUNS: u64 = 1000;
@@ -80,7 +80,10 @@ pub(crate) fn explore(args: &ExploreArgs) -> CliResult {
         start.elapsed().as_secs_f64(),
         search.corpus().reached()
     );
-    found.map_or(Ok(true), |found| report(args, &found).map(|()| false))
+    if let Some(found) = &found {
+        report(args, found)?;
+    }
+    conclude(found.as_ref().map(|found| &found.violation))
 }
 
 /// Saves a failing plan, and prints its summary.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use indicatif::ProgressBar;
@@ -13,8 +14,8 @@ use quorate_sim::run::Engine;
 use quorate_sim::search::origin::Origin;
 use quorate_sim::search::sweep::{Failure, Sweep, Tally};
 
-use super::source::{parse_plan, read_text, warn};
-use crate::CliError;
+use super::source::{IDLE_FAULTS, parse_plan, read_text, show_unchecked, warn};
+use crate::{CliError, CliResult, no_verdict};
 
 /// Where the plans of failed seeds are saved.
 const DIRECTORY: &str = "target/sweep";
@@ -26,6 +27,8 @@ pub(crate) struct PlanSweep<'a> {
     text: String,
     pub ignored: Ignored,
     pub engine: Engine,
+    /// Whether a run had no faults, or one with an effect.
+    has_tested: AtomicBool,
 }
 
 impl<'a> PlanSweep<'a> {
@@ -40,7 +43,7 @@ impl<'a> PlanSweep<'a> {
         plan.settings.ignore.replace(ignored);
         warn(file, &warnings);
         let engine = engine.unwrap_or(plan.engine());
-        Ok(Self { file, text, ignored: plan.settings.ignore, engine })
+        Ok(Self { file, text, ignored: plan.settings.ignore, engine, has_tested: false.into() })
     }
 
     fn plan(&self, seed: u64) -> Plan {
@@ -60,11 +63,22 @@ impl<'a> PlanSweep<'a> {
             |seed| self.plan(seed),
             |plan, outcome| {
                 counts().add(plan, outcome);
+                self.has_tested.fetch_or(!outcome.has_only_idle_faults(), Ordering::Relaxed);
                 bar.inc(1);
             },
         );
         bar.suspend(|| warn(self.file, &counts().lines(tally.runs)));
         tally
+    }
+
+    /// Qualifies a sweep without failures.
+    pub(crate) fn conclude(&self) -> CliResult {
+        show_unchecked(&self.plan(0).settings);
+        if self.has_tested.load(Ordering::Relaxed) {
+            Ok(true)
+        } else {
+            Err(no_verdict(IDLE_FAULTS))
+        }
     }
 
     /// Prints a failure, and saves its plan for a replay.

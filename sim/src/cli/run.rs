@@ -18,9 +18,9 @@ use quorate_sim::search::origin::Origin;
 
 use super::counters::show_outcome;
 use super::inspect;
-use super::source::{Source, show_ignored};
+use super::source::{IDLE_FAULTS, Source, show_ignored, show_unchecked};
 use super::worker::Worker;
-use crate::{CliError, CliResult, check_build, file_error, show};
+use crate::{CliError, CliResult, check_build, conclude, file_error, no_verdict, show};
 
 /// A run that is known to loop is stopped after this fraction of the usual time.
 const KNOWN_LOOP_DIVISOR: u32 = 5;
@@ -131,18 +131,24 @@ fn show_cluster(args: &RunArgs, replay: &Replay, expected: Option<&Violation>) -
         recorder = Recorder::with_echo(|event| say!("{event}"));
     }
     let outcome = record(replay, expected, &recorder, args.html.clone(), 1);
-    show_outcome(&outcome);
+    let is_written = matches!(origin, Origin::File(_));
+    let is_idle = is_written && outcome.has_only_idle_faults();
+    show_outcome(&outcome, is_idle.then_some(IDLE_FAULTS));
     say!("engine: {engine}");
     show_ignored(plan.settings.ignore);
+    if outcome.verdict.is_ok() {
+        show_unchecked(&plan.settings);
+    }
     if let Some(explanation) = outcome.explanation(plan) {
         say!("\n{explanation}");
     }
-    if outcome.verdict.is_ok() && matches!(origin, Origin::File(_)) {
+    if outcome.verdict.is_ok() && is_written {
         args.source.warn(&warnings(plan, &outcome));
     }
     let written = args.write_history(&outcome);
     explain(replay, &outcome, &recorder.take(), args.html.as_deref())?;
-    written.map(|()| outcome.verdict.is_ok())
+    written?;
+    if is_idle { Err(no_verdict(IDLE_FAULTS)) } else { conclude(outcome.verdict.as_ref().err()) }
 }
 
 /// Runs a cluster. If it loops, this explains it as far as it got, and exits with `exit_code`.

@@ -6,11 +6,13 @@ use clap::Args;
 use quorate_sim::base::bug::Bug;
 use quorate_sim::plan::generator::Generated;
 use quorate_sim::plan::text::Parsed;
-use quorate_sim::plan::{Ignored, Plan};
+use quorate_sim::plan::{Ignored, Plan, Settings};
 use quorate_sim::search::origin::Origin;
 
 use crate::{CliError, CliResult, file_error, show, text_file};
 
+/// Why a written plan has no verdict.
+pub(crate) const IDLE_FAULTS: &str = "none of the plan's faults had an effect";
 /// The number of warnings or errors that are printed for one file.
 const MAX_MESSAGES: usize = 20;
 
@@ -38,6 +40,20 @@ pub(crate) struct IgnoreArg {
 pub(crate) fn show_ignored(ignored: Ignored) {
     if !ignored.is_empty() {
         say!("ignored: {ignored}");
+    }
+}
+
+/// Says which other checks the settings of a plan turn off, if any.
+pub(crate) fn show_unchecked(settings: &Settings) {
+    let mut omitted = Vec::new();
+    if !settings.recovery_check {
+        omitted.push("liveness, convergence and leaks, because of `recovery-check off`");
+    }
+    if !settings.ignore.is_empty() {
+        omitted.push("the small worlds, because checks are ignored");
+    }
+    if !omitted.is_empty() {
+        say!("not checked: {}", omitted.join("; "));
     }
 }
 

@@ -15,7 +15,7 @@ use super::counters::is_terminal;
 use super::plan_sweep::PlanSweep;
 use super::shrink::shrink_failure;
 use super::source::{IgnoreArg, show_ignored};
-use crate::{CliResult, check_build, progress, show};
+use crate::{CliResult, check_build, conclude, progress, show};
 
 #[derive(Args)]
 pub(crate) struct SweepArgs {
@@ -86,7 +86,10 @@ pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
     if let Some(summary) = tally.failures.first().and_then(|first| replay(first).summary()) {
         say!("\n{summary}");
     }
-    Ok(tally.failures.is_empty())
+    match &file {
+        Some(file) if tally.failures.is_empty() => file.conclude(),
+        _ => conclude(tally.failures.iter().map(|failure| &failure.violation)),
+    }
 }
 
 pub(crate) fn print_hashes(seeds: &Range<u64>, only: Option<Engine>) -> CliResult {

@@ -16,3 +16,5 @@ pub mod replay;
 pub mod skipped;
 #[cfg(not(target_family = "wasm"))]
 pub mod summary;
+#[cfg(not(target_family = "wasm"))]
+pub mod track_record;

@@ -1,7 +1,5 @@
 //! The result of a run.
 
-use std::fmt;
-
 use quorate_checks::explain::Explanation;
 use quorate_checks::history::History;
 use quorate_timeline::InFlight;
@@ -31,6 +29,13 @@ impl Outcome {
             logs: LogHistory::default(),
             in_flight: Vec::new(),
         }
+    }
+
+    /// Whether the plan has faults, none of which had an effect in a run without a violation.
+    #[must_use]
+    pub fn has_only_idle_faults(&self) -> bool {
+        let reasons = &self.unused.faults;
+        self.verdict.is_ok() && !reasons.is_empty() && reasons.iter().all(Option::is_some)
     }
 
     /// Explains the violation, if what the clients saw shows it.
@@ -75,15 +80,4 @@ pub(crate) struct Unused {
     pub faults: Vec<Option<NoEffect>>,
     /// The numbers of the operations that were not sent.
     pub ops: Vec<u32>,
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.counters)?;
-        match &self.verdict {
-            Ok(()) => writeln!(f, "verdict: everything held")?,
-            Err(violation) => writeln!(f, "verdict: VIOLATION of {violation}")?,
-        }
-        write!(f, "hash: {:016x}", self.hash)
-    }
 }

@@ -23,6 +23,7 @@
 //! links         per-link latency, and roles in partitions
 //! elections     plans without pre-vote or CheckQuorum, or with another range of timeouts
 //! experiments   grids, measurements, and the results of the shipped experiments
+//! verdicts      no pass without evidence; the limits of plans and experiments
 //! ignored       runs that skip the commit rule or leader completeness
 //! manual        the excerpts and commands of the README and the tour
 //! page          the HTML report of a run
@@ -58,6 +59,7 @@ mod shrinking;
 mod slow_links;
 mod startup;
 mod summaries;
+mod verdicts;
 mod windows;
 
 /// Tracks per-thread memory usage for the fuzz targets.

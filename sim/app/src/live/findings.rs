@@ -31,14 +31,31 @@ impl fmt::Display for Line {
     }
 }
 
+/// A kind of finding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mistake {
+pub enum Mistake {
+    /// A watch was canceled by a compaction, and not replaced.
     DeadWatch,
+    /// The program kept writing with an expired lease.
     DeadLease,
+    /// The last read of a watched key failed.
     LostResynchronization,
 }
 
 impl Mistake {
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::DeadWatch, Self::DeadLease, Self::LostResynchronization];
+
+    /// Returns its name on the command line.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::DeadWatch => "dead-watch",
+            Self::DeadLease => "dead-lease",
+            Self::LostResynchronization => "lost-resynchronization",
+        }
+    }
+
     pub(crate) fn usual_fix(self) -> &'static str {
         match self {
             Self::DeadWatch => {

@@ -39,7 +39,8 @@ use crate::runner::{STACK_BYTES, STARTUP_LIMIT};
 use crate::runtime::{Node, sleep};
 use crate::sim::Options;
 
-pub use self::verdict::Verdict;
+pub use self::findings::Mistake;
+pub use self::verdict::{Doubt, Verdict};
 pub use crate::cluster::MEMBERS;
 
 /// Further connections to a member wait until one closes.
@@ -219,9 +220,14 @@ impl LiveCluster {
     }
 
     /// Stops serving, and checks the cluster. Unless that fails, the program's `error` is the result.
-    /// If `is_strict` is set, a finding is an error too.
+    /// A finding is an error too, unless its kind is `allowed`.
     #[must_use]
-    pub fn stop(mut self, error: Option<String>, is_strict: bool, replay_command: &str) -> Verdict {
+    pub fn stop(
+        mut self,
+        error: Option<String>,
+        allowed: &[Mistake],
+        replay_command: &str,
+    ) -> Verdict {
         self.end_program();
         let Self { mut runtime, shared, tail, findings, .. } = self;
         // The calls that the program has left end with its connections.
@@ -233,7 +239,7 @@ impl LiveCluster {
         let records = shared.take_records(tail, findings);
         drop(runtime.0.take()); // This waits until the ports are closed.
         lock(&shared.connections).clear();
-        records.verdict(error, is_strict, replay_command)
+        records.verdict(error, allowed, replay_command)
     }
 }
 
@@ -276,6 +282,8 @@ impl Shared {
             sim: self.sim.clone(),
             time: self.sim.0.cluster.elapsed(),
             journal: self.sim.take_journal(),
+            has_connected: self.first_connection.get().is_some(),
+            is_checked: self.sim.0.cluster.with(|session| session.is_checked()) != Some(false),
             events: tail.take(),
             tail,
             lateness: observer.as_ref().and_then(|_| lock(&self.lateness).warning()),

@@ -1,6 +1,6 @@
 //! Decides whether a run has passed, and writes its warnings, its report and its timeline.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use quorate_sim::base::violation::{Invariant, Violation};
@@ -8,7 +8,7 @@ use quorate_sim::report::page::page;
 use quorate_sim::run::world::session::catch;
 use quorate_timeline::{CallOutcome, Event, Kind};
 
-use super::findings::{Finding, GRACE};
+use super::findings::{Finding, GRACE, Mistake};
 use super::observer::Observer;
 use super::trace::Tail;
 use crate::aimed::MAX_TARGET;
@@ -30,8 +30,41 @@ pub struct Verdict {
     pub warnings: Vec<String>,
     /// The explanation, if the run has failed.
     pub failure: Option<String>,
+    /// Why the run is neither a pass nor the program's or the cluster's failure.
+    pub doubt: Option<Doubt>,
+    /// Whether Quorate's invariants were checked until the end.
+    pub is_checked: bool,
     /// The timeline, if the run has failed or has findings.
     pub page: Option<String>,
+}
+
+/// Why a run proves nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Doubt {
+    /// The program never connected.
+    Unseen,
+    /// It connected, but none of its calls was served.
+    NoCall,
+    /// None of its calls or connections met a fault.
+    NoFault,
+    /// The check of the history reached its limit.
+    Undecided,
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unseen => {
+                "no call arrived. Does the program use ETCD_ENDPOINTS, and are its tests neither \
+                 skipped nor cached?"
+            }
+            Self::NoCall => "no call was served. Does the program reconnect after a fault?",
+            Self::NoFault => {
+                "the program met no fault; let it make calls for all of --fault-seconds"
+            }
+            Self::Undecided => "the linearizability of the history is undecided",
+        })
+    }
 }
 
 /// What a run has left when its cluster stops serving.
@@ -39,6 +72,8 @@ pub(crate) struct Records {
     pub sim: Sim,
     pub time: Duration,
     pub journal: Journal,
+    pub has_connected: bool,
+    pub is_checked: bool,
     /// The trace so far.
     pub events: Vec<Event>,
     /// The rest of it, in which the cluster recovers.
@@ -53,16 +88,25 @@ impl Records {
     pub(crate) fn verdict(
         self,
         error: Option<String>,
-        is_strict: bool,
+        allowed: &[Mistake],
         replay_command: &str,
     ) -> Verdict {
         let vain_pass = self.vain_pass().filter(|_| error.is_none());
         let is_vain = vain_pass.is_some();
         let error = error.or(vain_pass).or_else(|| {
-            let first = self.findings.first().filter(|_| is_strict)?;
-            Some(format!("--strict fails it for {}", first.summary))
+            let first = self.findings.iter().find(|it| !allowed.contains(&it.mistake))?;
+            Some(format!(
+                "{}; if that is intended, add --allow {}",
+                first.summary,
+                first.mistake.name()
+            ))
         });
         let (failure, page) = self.check_cluster(error, replay_command);
+        let doubt = match &failure {
+            None => self.doubt(),
+            Some((Culprit::Checker, _)) => Some(Doubt::Undecided),
+            Some((Culprit::Application | Culprit::Cluster, _)) => None,
+        };
         let failure = failure.map(|(culprit, message)| {
             let details = self.journal.report(FAULTS) + &self.observer.report();
             let details = details.lines().map(|line| self.observer.with_effect(line) + "\n");
@@ -75,7 +119,18 @@ impl Records {
         let mut warnings = if is_vain { Vec::new() } else { self.warnings(failure.is_none()) };
         warnings.extend(self.describe_findings());
         let (calls, faults) = (self.observer.calls, self.journal.faults.len());
-        Verdict { calls, faults, warnings, failure, page }
+        Verdict { calls, faults, warnings, failure, doubt, is_checked: self.is_checked, page }
+    }
+
+    fn doubt(&self) -> Option<Doubt> {
+        let has_met_aimed_fault = self.sim.0.aim.get().is_some_and(|aim| aim.has_struck());
+        if self.observer.calls == 0 {
+            Some(if self.has_connected { Doubt::NoCall } else { Doubt::Unseen })
+        } else if !self.observer.has_met_fault && !has_met_aimed_fault {
+            Some(Doubt::NoFault)
+        } else {
+            None
+        }
     }
 
     fn vain_pass(&self) -> Option<String> {
@@ -90,18 +145,12 @@ impl Records {
             warnings.push(format!("requests were refused as unsupported:{reasons}"));
         } else if let (0, Some(failure)) = (observer.calls, observer.failed_calls.first()) {
             warnings.push(format!("no call was served. The first one failed:\n{failure}"));
-        } else if observer.calls == 0 && observer.has_exited {
+        } else if observer.calls == 0 && observer.has_exited && !has_passed {
             let text = "no call arrived. Does the program use ETCD_ENDPOINTS, and reconnect after a fault?";
             warnings.push(text.to_owned());
         }
         if !has_passed {
             return warnings;
-        }
-        let has_met_aimed_fault = self.sim.0.aim.get().is_some_and(|aim| aim.has_struck());
-        if !observer.has_met_fault && !has_met_aimed_fault {
-            warnings.push(
-                "the program met no fault; let it make calls for all of --fault-seconds".to_owned(),
-            );
         }
         if observer.has_watched && !observer.has_written {
             let text = "the program watched keys but wrote none, so no watch could miss an event; \
@@ -157,16 +206,20 @@ impl Records {
                 return (Some((Culprit::Cluster, format!("panic in a checker at {panic}"))), None);
             }
         };
-        let failure = if let Err(violation) = &outcome.verdict {
-            recovery = tail.take();
-            Some((Culprit::Cluster, format!("violation of {violation}")))
-        } else {
-            let warning = || Some(format!("warning: {}", findings.first()?.summary));
-            let Some(what) = error.clone().or_else(warning) else { return (None, None) };
-            outcome.verdict = Err(Violation::new(Invariant::Application, what));
-            (outcome.history, outcome.simulated) = (None, self.time.as_micros() as u64);
-            error.map(|error| (Culprit::Application, error))
-        };
+        // The program's failure needs no verdict on the history.
+        let is_undecided = |violation: &Violation| violation.invariant == Invariant::Undecided;
+        let violation = outcome.verdict.as_ref().err();
+        let failure =
+            if let Some(violation) = violation.filter(|it| error.is_none() || !is_undecided(it)) {
+                recovery = tail.take();
+                Some(Culprit::of(violation))
+            } else {
+                let warning = || Some(format!("warning: {}", findings.first()?.summary));
+                let Some(what) = error.clone().or_else(warning) else { return (None, None) };
+                outcome.verdict = Err(Violation::new(Invariant::Application, what));
+                (outcome.history, outcome.simulated) = (None, self.time.as_micros() as u64);
+                error.map(|error| (Culprit::Application, error))
+            };
         let mut events = [&self.events[..], &recovery].concat();
         for event in &mut events {
             if let Kind::Return { number, outcome: CallOutcome::Unknown, result } = &mut event.kind

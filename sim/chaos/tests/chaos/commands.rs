@@ -17,7 +17,7 @@ fn seeds_run_until_one_fails_and_its_command_repeats_it() {
     let script =
         "echo \"it's $QUORATE_CHAOS_FAULT_SECONDS $ETCD_ENDPOINTS\"; [ $QUORATE_CHAOS_SEED != 5 ]";
     let text = output(chaos("--seeds 4..7 --fault-seconds 9 sh -c").arg(script), 1);
-    assert_contains(&text, &["it's 9 http://127.0.0.1:", "seed 4: passed", "no call arrived"]);
+    assert_contains(&text, &["it's 9 http://127.0.0.1:", "seed 4: no verdict", "no call arrived"]);
     assert_contains(
         &text,
         &["seed 5: the application failed", "exit status: 1", "not the program's timing"],
@@ -34,7 +34,7 @@ fn seeds_run_until_one_fails_and_its_command_repeats_it() {
 
 #[test]
 fn an_exit_or_a_timeout_kills_the_process_group() {
-    let passed = output(chaos("--seeds 1 sh -c").arg(LEFTOVER), 0);
+    let passed = output(chaos("--seeds 1 sh -c").arg(LEFTOVER), 2);
     let failed =
         output(chaos("--timeout 1 sh -c").arg(format!("trap '' TERM; {LEFTOVER} wait")), 1);
     assert_contains(&failed, &["killed after the timeout of 1s"]);
@@ -69,7 +69,7 @@ fn a_run_under_nohup_survives_a_hangup() {
         "-c",
         "kill -HUP $PPID",
     ]);
-    assert_contains(&output(&mut nohup, 0), &["seed 1: passed"]);
+    assert_contains(&output(&mut nohup, 2), &["seed 1: no verdict"]);
 }
 
 #[test]
@@ -81,6 +81,8 @@ fn bad_input_is_explained() {
         ("--seeds x true", "expected a seed such as 7"),
         ("--timeout 1m true", "expected whole seconds"),
         ("--base-port 65535", "1..=65515"),
+        ("--allow all true", "dead-watch, dead-lease, lost-resynchronization"),
+        ("--seeds 1 true", "error: no verdict: no call arrived"),
         ("/no/such/program", "cannot run \"/no/such/program\""),
         (&port, "cannot listen on 127.0.0.1:"),
     ] {

@@ -56,7 +56,7 @@ fn the_gateway_serves_json_and_rejects_bad_input() {
         &[r#"{"code":3,"#, r#"{"code":9,"message":"etcdserver: authentication is not enabled"}"#],
     );
     assert!(!timeline(&text).contains("hunter2"));
-    let text = run("--seeds 1 --fault-seconds 0", r#"post kv/put '{"key":"a b!"}'"#, 0);
+    let text = run("--seeds 1 --fault-seconds 0", r#"post kv/put '{"key":"a b!"}'"#, 2);
     assert_contains(&text, &["no call was served. The first one failed", "InvalidArgument"]);
 }
 
@@ -79,16 +79,22 @@ fn a_seed_fails_if_every_request_is_unsupported() {
 }
 
 #[test]
-fn a_pass_warns_of_what_it_has_not_tested() {
+fn a_run_names_what_it_has_not_tested() {
     if lacks_curl() {
         return;
     }
     let script = r#"post lease/grant '{"ID":7,"TTL":300}'; put 7"#;
-    let text = run("--seeds 1 --warm-up 100", script, 0);
+    let text = run("--seeds 1 --warm-up 100", script, 2);
     assert_contains(&text, &["the program met no fault", "a TTL of 300s outlasts the faults"]);
-    assert!(!run("--seeds 1 --warm-up 100 --fault-seconds 400", script, 0).contains("TTL of"));
+    assert!(!text.contains("passed"), "{text}");
+    let calm = "--seeds 1..3 --fault-seconds 0";
+    assert_contains(&run(calm, "put", 0), &["seed 2: passed", "not checked: faults"]);
+    // A cache may skip the tests after their first run.
+    let text = run(calm, "[ $QUORATE_CHAOS_SEED = 2 ] || put", 2);
+    assert_contains(&text, &["seed 1: passed", "seed 2: no verdict"]);
+    assert!(!run("--seeds 1 --warm-up 100 --fault-seconds 400", script, 2).contains("TTL of"));
     let watcher = r#"post watch '{"create_request":{"key":"YQ=="}}' 1"#;
-    assert_contains(&run("--seeds 1 --warm-up 100", watcher, 0), &["watched keys but wrote none"]);
+    assert_contains(&run("--seeds 1 --warm-up 100", watcher, 2), &["watched keys but wrote none"]);
 }
 
 #[test]
@@ -100,10 +106,10 @@ fn before_and_after_share_the_cluster_but_not_its_faults() {
     let after =
         format!(r#"{POST} {GET} | grep '"version":"5"' && [ -e $QUORATE_CHAOS_FAULTS_ENDED ]"#);
     let mut command = chaos("--seeds 1..5 --repeat 2 --fault-seconds 100");
-    let text = output(command.args(["--before", &before, "--after", &after, "sleep", "1"]), 0);
+    let text = output(command.args(["--before", &before, "--after", &after, "sleep", "1"]), 2);
     assert_contains(
         &text,
-        &["seed 1: run 1 of 2: passed", "seed 4: run 2 of 2: passed", "(calls: 0,"],
+        &["seed 1: run 1 of 2: no verdict", "seed 4: run 2 of 2: no verdict", "(calls: 0,"],
     );
     for flag in ["--before", "--after"] {
         let text = output(chaos("--seeds 1").args([flag, "exit 3", "echo", "it ran"]), 1);
@@ -119,7 +125,8 @@ fn the_warm_up_begins_at_the_first_connection_and_a_file_marks_the_end_of_the_fa
     }
     let script = "sleep 5; [ ! -e $QUORATE_CHAOS_FAULTS_ENDED ] && put | grep revision || exit 1
         until [ -e $QUORATE_CHAOS_FAULTS_ENDED ]; do sleep 0.1; done; put | grep revision";
-    assert_contains(&run("--seeds 1 --warm-up 2 --fault-seconds 1", script, 0), &["calls: 2"]);
+    let text = run("--seeds 1 --warm-up 2 --fault-seconds 1", &format!("{script} && exit 7"), 1);
+    assert_contains(&text, &["exit status: 7"]);
 }
 
 #[test]
@@ -200,7 +207,7 @@ fn a_report_says_that_the_simulator_was_late() {
 }
 
 #[test]
-fn findings_are_warnings_unless_the_run_is_strict() {
+fn a_finding_fails_its_seed_unless_its_kind_is_allowed() {
     if lacks_curl() {
         return;
     }
@@ -216,7 +223,8 @@ fn findings_are_warnings_unless_the_run_is_strict() {
         ["warning: a dead watch", "warning: a dead lease", "warning: a lost resynchronization"];
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let text = run(flags, &script, 0);
+            let all = "--allow dead-watch,dead-lease --allow lost-resynchronization";
+            let text = run(&format!("{flags} {all}"), &script, 0);
             assert_contains(&text, &findings);
             assert_contains(
                 &text,
@@ -226,7 +234,7 @@ fn findings_are_warnings_unless_the_run_is_strict() {
         });
         scope.spawn(|| {
             // A read of `--after` clears nothing.
-            let mut command = chaos(&format!("{flags} --strict"));
+            let mut command = chaos(&format!("{flags} --allow dead-lease,lost-resynchronization"));
             command.args([
                 "--after",
                 &format!("{POST}{GET}"),
@@ -234,11 +242,11 @@ fn findings_are_warnings_unless_the_run_is_strict() {
                 "-c",
                 &format!("{POST}{script}"),
             ]);
-            assert_contains(&output(&mut command, 1), &["--strict fails it for a dead watch"]);
+            assert_contains(&output(&mut command, 1), &["failed at", "add --allow dead-watch"]);
         });
-        let mut command = chaos(&format!("{flags} --strict"));
+        let mut command = chaos(flags);
         command.args(["--before", &format!("{POST}{CANCELED_WATCH}"), "sleep", "11"]);
-        assert!(!output(&mut command, 0).contains("dead watch"));
+        assert!(!output(&mut command, 2).contains("dead watch"));
     });
 }
 
@@ -253,6 +261,8 @@ fn a_run_continues_once_the_invariants_are_no_longer_checked() {
     let text = run("--seeds 1 --fault-seconds 0", script, 1);
     assert_contains(&text, &["the application failed", "exit status: 1"]);
     assert_contains(&timeline(&text), &["the invariants are no longer checked"]);
+    let text = run("--seeds 1 --fault-seconds 0", &script.replace("; exit 1", ""), 0);
+    assert_contains(&text, &["not checked: ", "Quorate's own invariants"]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ mod guarantees;
 use quorate_checks::explain::{self, Explanation};
 use quorate_checks::history::{History, Operation, Record};
 use quorate_checks::linearizable::guided::Passes;
-use quorate_checks::linearizable::{Budget, Verdict, guided, wgl};
+use quorate_checks::linearizable::{Budget, Undecided, Verdict, guided, wgl};
 use quorate_checks::revision::{endpoints, sessions};
 
 use crate::base::counters::{Counter, Counters};
@@ -52,7 +52,8 @@ pub(crate) fn check(
             counters.count(Counter::HistoriesRechecked);
             match check_guided(&with_log_outcomes(history, reveal)?) {
                 Verdict::Linearizable(_) => {}
-                verdict @ (Verdict::Illegal(_) | Verdict::Unknown(_)) => {
+                Verdict::Unknown(reason) => return undecided(reason),
+                verdict @ Verdict::Illegal(_) => {
                     return not_linearizable(format!(
                         "with the outcomes from the Raft log: {verdict}"
                     ));
@@ -66,8 +67,8 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// Checks the history of an application. Nothing bounds its size or concurrency, so exceeding the
-/// search budget is not a violation.
+/// Checks the history of an application. Nothing bounds its size or concurrency, so the search
+/// has the large budget of `quorate-check`.
 pub(crate) fn check_application(
     history: &History,
     plan: &Plan,
@@ -75,9 +76,10 @@ pub(crate) fn check_application(
 ) -> Result<(), Violation> {
     guarantees::watches(history, counters)?;
     guarantees::leases(history, plan, counters)?;
-    match check_guided(history) {
+    match check_within(history, Budget::default()) {
         verdict @ Verdict::Illegal(_) => not_linearizable(verdict.to_string()),
-        Verdict::Linearizable(_) | Verdict::Unknown(_) => Ok(()),
+        Verdict::Unknown(reason) => undecided(reason),
+        Verdict::Linearizable(_) => Ok(()),
     }
 }
 
@@ -129,9 +131,13 @@ fn with_log_outcomes(
 }
 
 fn check_guided(history: &History) -> Verdict {
+    check_within(history, BUDGET)
+}
+
+fn check_within(history: &History, budget: Budget) -> Verdict {
     // Each boot of a member is a separate endpoint, because its store may be older after a restart.
     match sessions(history).and_then(|_| endpoints(history)) {
-        Ok(_) => guided::check(history, BUDGET, Passes::InTurn),
+        Ok(_) => guided::check(history, budget, Passes::InTurn),
         Err(fault) => Verdict::Illegal(fault),
     }
 }
@@ -149,4 +155,8 @@ fn check_wgl(history: &History, counters: &mut Counters) -> Result<(), Violation
 
 fn not_linearizable(what: String) -> Result<(), Violation> {
     Violation::of(Invariant::Linearizability, what)
+}
+
+fn undecided(reason: Undecided) -> Result<(), Violation> {
+    Violation::of(Invariant::Undecided, format!("linearizability is undecided: {reason}"))
 }

@@ -213,6 +213,14 @@ impl Results {
     pub fn passed(&self) -> bool {
         self.variants.iter().flat_map(|variant| &variant.runs).all(|run| run.violation.is_none())
     }
+
+    /// Whether there are faults, none of which had an effect in any run.
+    #[must_use]
+    pub fn has_only_idle_faults(&self) -> bool {
+        let runs = self.variants.iter().flat_map(|variant| &variant.runs);
+        let mut reasons = runs.flat_map(|run| &run.without_effect).peekable();
+        reasons.peek().is_some() && reasons.all(Option::is_some)
+    }
 }
 
 /// Names a variant, as in `members=3, pre-vote=off`.
