@@ -228,9 +228,9 @@ impl<'a> Parser<'a> {
     fn check_size(&self) -> Read<()> {
         let Plan { faults, latencies, ops, .. } = &self.parsed.plan;
         for (count, limit, what) in [
-            (faults.len(), MAX_FAULTS, "faults"),
+            (faults.len(), MAX_FAULTS, "faults in total"),
             (latencies.len(), MAX_FAULTS, "link latencies"),
-            (ops.len() + self.workload as usize, MAX_OPERATIONS, "operations"),
+            (ops.len() + self.workload as usize, MAX_OPERATIONS, "operations in total"),
         ] {
             if count > limit {
                 return Err(format!("a plan can have at most {limit} {what}"));
