@@ -8,6 +8,9 @@ use std::thread;
 
 use crate::{assert_contains, chaos, output};
 
+/// Whether another project's program makes a mistake depends on its timing, and is not tested.
+const ALLOW_ALL: &str = "--allow dead-watch,dead-lease,lost-resynchronization";
+
 /// The broken version fails within ten seeds, and the fixed one passes 20.
 fn check(program: &[&str], error: &str) {
     thread::scope(|scope| {
@@ -63,7 +66,7 @@ fn python_with(requirements: &str) -> tempfile::TempDir {
 #[ignore = "gets packages from PyPI"]
 fn chaos_example_with_tooz() {
     let python = python_with("tests/programs/requirements_tooz.txt");
-    let mut command = chaos("--seeds 1..3 --fault-seconds 8");
+    let mut command = chaos(&format!("--seeds 1..3 --fault-seconds 8 {ALLOW_ALL}"));
     let text =
         output(command.arg(python.path().join("bin/python")).arg("tests/programs/tooz_lock.py"), 0);
     assert!(text.contains("tooz works") && !text.contains("unsupported"), "{text}");
@@ -75,7 +78,8 @@ fn chaos_example_with_patroni() {
     let python = python_with("../../node/tests/clients/requirements_patroni.txt");
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let ports = listeners.map(|it| it.local_addr().unwrap().port().to_string());
-    let mut command = chaos("--seeds 1 --warm-up 10 --fault-seconds 15 tests/programs/patroni.sh");
+    let mut command = chaos(&format!("--seeds 1 --warm-up 10 --fault-seconds 15 {ALLOW_ALL}"));
+    command.arg("tests/programs/patroni.sh");
     let text = output(command.arg(python.path().join("bin/patroni")).args(ports), 0);
     assert!(text.contains("the leader is p0") && !text.contains("unsupported"), "{text}");
 }
