@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// The largest plan that a seed generates is a hundred times smaller.
+/// Far more than any plan that a seed generates.
 const MAX_BYTES: u64 = 8 << 20;
 
 /// Reads UTF-8, or UTF-16 if the file starts with a byte-order mark. The text does not include the

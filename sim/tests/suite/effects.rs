@@ -71,7 +71,7 @@ fn a_fault_that_is_too_small_has_no_effect() {
 }
 
 /// Runs the command that takes this text, and returns its exit code, output and warnings.
-fn run(name: &str, text: &str) -> (i32, String, String) {
+pub(crate) fn run(name: &str, text: &str) -> (i32, String, String) {
     let path = file(name, text.as_bytes());
     match text.split(' ').nth(1).unwrap() {
         "experiment" => simulator(&["experiment", &path, "--out", &format!("{path}.out")]),

@@ -8,12 +8,7 @@ const SMALL: &str = "wal-segment-bytes 65536\nduration 2s\n";
 
 /// Returns the exit code and all output of the command that takes this text.
 fn run(name: &str, text: &str) -> (i32, String) {
-    let path = file(name, text.as_bytes());
-    let (code, output, errors) = match text.split(' ').nth(1).unwrap() {
-        "experiment" => simulator(&["experiment", &path, "--out", &format!("{path}.out")]),
-        "startup" => simulator(&["startup", "--plan", &path]),
-        _ => simulator(&["run", "--quiet", "--plan", &path]),
-    };
+    let (code, output, errors) = crate::effects::run(name, text);
     (code, output + &errors)
 }
 
