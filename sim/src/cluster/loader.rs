@@ -13,9 +13,10 @@ use quorate_core::watch::StreamId;
 
 use super::event::ReadEvent;
 use super::hooks::Hooks;
-use super::router::{self, CallOrigin};
+use super::origin::CallOrigin;
 use super::{
-    Cluster, activities, backend_reads, cache, lazy_responses, slow_readers, stream_queues, values,
+    Cluster, activities, backend_reads, cache, lazy_responses, router, slow_readers, stream_queues,
+    values,
 };
 use crate::base::counters::Counter;
 use crate::base::time::{Micros, SECOND};
