@@ -175,3 +175,17 @@ fn progress(length: u64, label: &'static str) -> ProgressBar {
     }
     bar
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undecided_history_is_neither_a_pass_nor_hides_a_violation() {
+        let undecided = Violation::new(Invariant::Undecided, "the reason".to_owned());
+        let violation = Violation::new(Invariant::Liveness, String::new());
+        assert!(matches!(conclude([]), Ok(true)));
+        assert!(matches!(conclude([&undecided]), Err(CliError(it)) if it.ends_with("the reason")));
+        assert!(matches!(conclude([&undecided, &violation]), Ok(false)));
+    }
+}

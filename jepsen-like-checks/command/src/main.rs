@@ -1,5 +1,7 @@
 //! `quorate-check`: checks a history file, and explains a violation as text and as a page.
 
+mod unchecked;
+
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Write};
@@ -51,14 +53,19 @@ fn run(args: &Args) -> Result<u8, String> {
     let history = History::read(BufReader::new(file)).map_err(|error| in_file(&error))?;
     let result = if args.wgl {
         let verdict = wgl::check(&history, Budget::default());
-        Ok((verdict.to_string(), verdict))
+        Ok((verdict.to_string(), unchecked::after_wgl(&history), verdict))
     } else {
-        check(&history, Bounds::default()).map(|report| (report.to_string(), report.order))
+        check(&history, Bounds::default()).map(|report| {
+            (report.to_string(), unchecked::after_all(&history, &report), report.order)
+        })
     };
     let violation = match result {
-        Ok((report, Verdict::Linearizable(_))) => return print(&report).map(|()| 0),
-        Ok((report, Verdict::Unknown(_))) => return print(&report).map(|()| UNDECIDED),
-        Ok((report, Verdict::Illegal(fault))) => {
+        Ok((report, unchecked, Verdict::Linearizable(_))) => {
+            print(&report)?;
+            return unchecked.iter().try_for_each(|line| print(line)).map(|()| 0);
+        }
+        Ok((report, _, Verdict::Unknown(_))) => return print(&report).map(|()| UNDECIDED),
+        Ok((report, _, Verdict::Illegal(fault))) => {
             print(&format!("{report}\n"))?;
             Violation::Order(fault)
         }

@@ -41,6 +41,20 @@ fn a_valid_history_has_no_page() {
     let valid = example().trim_end().rsplit_once('\n').unwrap().0;
     let (code, text, page) = check("valid", valid, &[]);
     assert_eq!((code, page), (0, None), "{text}");
+    assert!(!text.contains("not checked"), "{text}");
+}
+
+#[test]
+fn a_valid_result_names_what_it_left_unchecked() {
+    let history = r#"{"format":"quorate-history","version":2}
+{"op":1,"client":1,"invoked":0,"returned":9,"request":{"lease_grant":{"ttl":5,"lease":7}},"outcome":{"ok":{"lease_grant":{"revision":1,"lease":7,"ttl":5}}}}
+{"op":2,"client":1,"invoked":10,"returned":19,"request":{"txn":{}},"outcome":{"refused":{"code":"Unavailable","message":"busy"}}}
+"#;
+    let (code, text, _) = check("unchecked", history, &[]);
+    assert!(code == 0 && text.contains("not checked: rejected transactions (1)"), "{text}");
+    assert!(text.contains("not checked: late expiry of leases"), "{text}");
+    let (code, text, _) = check("unchecked", history, &["--wgl"]);
+    assert!(code == 0 && text.contains("not checked: the expiry times of leases (1)"), "{text}");
 }
 
 #[test]

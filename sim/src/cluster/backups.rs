@@ -74,7 +74,7 @@ pub(crate) fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     };
     let budget = if cluster.timeline.phase == Phase::Safety { STEP_BYTES } else { usize::MAX };
     let ActiveBackup { backup, values, .. } = &mut active;
-    let loaded = backend_reads::load(cluster, member, "a backup", values);
+    let loaded = backend_reads::load(cluster, member, "a backup", values).map(drop);
     let Some(running) = cluster.hosts[member].running() else { return };
     let step = || backup.step(&running.store, budget, values);
     match loaded.and_then(|()| backend_reads::step(step)) {

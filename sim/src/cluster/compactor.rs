@@ -11,8 +11,8 @@ use quorate_core::types::Ticks;
 
 use super::Cluster;
 use super::hooks::{CallResult, Hooks};
+use super::origin::CallOrigin;
 use super::reply::Reply;
-use super::router::CallOrigin;
 use crate::base::counters::Counter;
 use crate::base::time::TICK;
 use crate::cluster::record;

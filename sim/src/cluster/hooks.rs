@@ -9,7 +9,7 @@ use quorate_core::watch::{CloseReason, StreamId};
 
 use super::Cluster;
 use super::checker::{Checker, ClientCall};
-use super::router::CallOrigin;
+use super::origin::CallOrigin;
 use crate::plan::Moment;
 
 /// The result of a call at a member.

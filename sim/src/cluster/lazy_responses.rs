@@ -17,8 +17,8 @@ use super::body::Body;
 use super::event::ReadEvent;
 use super::hooks::Hooks;
 use super::loader::{self, Purpose, Waiter};
-use super::router::{self, CallOrigin};
-use super::{Cluster, Name, backend_reads, responses};
+use super::origin::CallOrigin;
+use super::{Cluster, Name, backend_reads, responses, router};
 use crate::base::violation::{Invariant, Violation};
 
 /// The unfinished responses of one process, by number.

@@ -18,7 +18,7 @@ use super::checker::Check;
 use super::event::Event;
 use super::hooks::{CallResult, Hooks};
 use super::member_time::MemberTime;
-use super::router::CallOrigin;
+use super::origin::CallOrigin;
 use super::{
     Cluster, Name, activities, archiver, backups, compactor, corruption_check, membership, process,
     releases, v2_expiry, values, watch_hub,

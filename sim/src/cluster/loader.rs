@@ -11,11 +11,13 @@ use quorate_core::router::Route;
 use quorate_core::store::{CacheBypass, LoadQueue, QueuedLoad, Values};
 use quorate_core::watch::StreamId;
 
+use super::backend_reads::CorruptedRecord;
 use super::event::ReadEvent;
 use super::hooks::Hooks;
-use super::router::{self, CallOrigin};
+use super::origin::CallOrigin;
 use super::{
-    Cluster, activities, backend_reads, cache, lazy_responses, slow_readers, stream_queues, values,
+    Cluster, activities, backend_reads, cache, lazy_responses, router, slow_readers, stream_queues,
+    values,
 };
 use crate::base::counters::Counter;
 use crate::base::time::{Micros, SECOND};
@@ -36,6 +38,8 @@ struct Load {
     values: Values,
     /// `None` for a repeated load, which is neither retried nor offered to the cache.
     queued: Option<QueuedLoad>,
+    /// For a hash: a requested record whose every read is corrupted.
+    corrupted: Option<CorruptedRecord>,
 }
 
 /// What continues after a load.
@@ -84,6 +88,13 @@ impl Loader {
     }
 }
 
+impl Waiter {
+    /// Of the observer's requests, only hashes read the backend.
+    fn is_hash(&self) -> bool {
+        matches!(self, Self::Call(CallOrigin::Observer, _))
+    }
+}
+
 impl fmt::Display for Waiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -124,7 +135,7 @@ pub(crate) fn push(
     let Some(loader) = loader(cluster, member) else { return };
     let (number, queued) = (loader.next, loader.queue.push(loader.next));
     loader.next += 1;
-    loader.loads.insert(number, Load { waiter, values, queued: Some(queued) });
+    loader.loads.insert(number, Load { waiter, values, queued: Some(queued), corrupted: None });
     cluster.report(hooks.checker.on_load(cluster, member, LoadDecision::Queued(number, queued)));
     activities::observe(cluster, member);
     wait(cluster, member, number, queued);
@@ -142,7 +153,8 @@ pub(crate) fn push_repeated(
     let Some(loader) = loader(cluster, member) else { return };
     let (load, starts_thread) = (loader.next, loader.queue.push_repeated(loader.next));
     loader.next += 1;
-    loader.loads.insert(load, Load { waiter: Waiter::SlowReader(reader), values, queued: None });
+    let waiter = Waiter::SlowReader(reader);
+    loader.loads.insert(load, Load { waiter, values, queued: None, corrupted: None });
     cluster.out.count(Counter::LoadsRepeated);
     let decision = LoadDecision::Repeated { load, starts_thread };
     cluster.report(hooks.checker.on_load(cluster, member, decision));
@@ -192,7 +204,13 @@ pub(crate) fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, numb
         return;
     }
     let Some(mut load) = remove(cluster, member, number) else { return };
+    if load.waiter.is_hash() {
+        backend_reads::aim_at_hash(cluster, member, &load.values);
+    }
     let read = backend_reads::load(cluster, member, &load.waiter, &mut load.values);
+    if load.waiter.is_hash() {
+        load.corrupted = read.clone().ok().flatten();
+    }
     if let Some(loader) = loader(cluster, member) {
         loader.loads.insert(number, load);
     }
@@ -204,7 +222,9 @@ pub(crate) fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, numb
 
 /// Offers the loaded values to the cache, and repeats the step that requested them.
 pub(crate) fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
-    let Some(Load { waiter, values, queued }) = remove(cluster, member, number) else { return };
+    let Some(Load { waiter, values, queued, corrupted }) = remove(cluster, member, number) else {
+        return;
+    };
     take(cluster, hooks, member);
     if queued.is_some() {
         offer(cluster, hooks, member, &values);
@@ -213,6 +233,9 @@ pub(crate) fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, nu
         Waiter::Call(origin, mut route) => {
             *route.values() = values;
             router::advance(cluster, hooks, member, origin, *route);
+            if let Some(record) = corrupted {
+                backend_reads::require_exit(cluster, member, &record);
+            }
         }
         Waiter::SlowReader(reader) => slow_readers::send(cluster, hooks, member, reader, values),
         Waiter::Response(_, number) => lazy_responses::send(cluster, hooks, member, number, values),

@@ -8,8 +8,8 @@ use quorate_core::router::Route;
 
 use super::event::Event;
 use super::hooks::Hooks;
-use super::router::{self, CallOrigin};
-use super::{Cluster, Name, responses};
+use super::origin::CallOrigin;
+use super::{Cluster, Name, responses, router};
 use crate::base::counters::Counter;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, Micros, TICK};

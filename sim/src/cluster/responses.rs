@@ -6,7 +6,7 @@ use quorate_core::types::Term;
 
 use super::events;
 use super::hooks::{CallResult, Hooks};
-use super::router::CallOrigin;
+use super::origin::CallOrigin;
 use super::{CLUSTER, Cluster, compactor, lifecycle, slow_readers, v2_expiry};
 use crate::base::counters::Counter;
 use crate::base::ids::id;

@@ -8,7 +8,7 @@ use quorate_core::router::{Call, Caller, Request};
 use quorate_core::store::{Store, V2Limits};
 
 use super::Cluster;
-use super::router::CallOrigin;
+use super::origin::CallOrigin;
 use crate::base::time::MILLI;
 use crate::plan::{Fault, FaultKind};
 

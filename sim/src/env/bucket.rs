@@ -30,6 +30,11 @@ pub(crate) fn generation_of(name: &str) -> &str {
     name.split('/').nth(1).unwrap_or_default()
 }
 
+/// Returns the index of the first entry in a segment.
+pub(crate) fn first_index(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.split_once("/log/")?.1.split('-').next()?, 16).ok()
+}
+
 /// Returns the index of the last entry in an object.
 pub(crate) fn last_index(name: &str) -> Option<u64> {
     u64::from_str_radix(name.rsplit('-').nth(4)?, 16).ok()

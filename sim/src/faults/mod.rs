@@ -435,7 +435,11 @@ fn drift(cluster: &mut Cluster, targets: &[usize], ppm: i64) {
 fn jump(cluster: &mut Cluster, targets: &[usize], by: i64) {
     for member in targets {
         cluster.out.count(Counter::ClockJumps);
-        cluster.hosts[*member].clock.jump(cluster.now, by);
+        let host = &mut cluster.hosts[*member];
+        let before = host.clock.local(cluster.now);
+        host.clock.jump(cluster.now, by);
+        // Like its ticks, the monotonic clock of a process never goes back.
+        host.clock_origin += before.saturating_sub(host.clock.local(cluster.now));
         consensus::set_tick_timer(cluster, *member);
     }
 }

@@ -9,7 +9,7 @@ use super::{data_loss, quorum_guard};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::cluster::event::Event;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{Cluster, Name};
 use crate::env::data_directory::DataDirectory;
 use crate::plan::MemberOp;

@@ -18,8 +18,8 @@ use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::raft_model::Turn;
-use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::{self, Phase, SETTLE_TIME};
 use crate::cluster::{Cluster, Name};
 

@@ -13,7 +13,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::hooks::CallResult;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{Cluster, Name};
 
 /// The keyspace hashes, by revision and compact revision.

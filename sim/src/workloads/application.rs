@@ -13,7 +13,7 @@ use quorate_core::watch::{CloseReason, StreamId};
 use crate::cluster::Cluster;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 
 /// The world's side of an application.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use quorate_core::router::{Call, Caller, Request};
 
 use crate::base::keyed_rng::KeyedRng;
 use crate::cluster::Cluster;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::plan;
 
 /// On average, one in this many client calls is accompanied by a query.

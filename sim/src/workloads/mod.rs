@@ -31,8 +31,8 @@ use crate::cluster::Cluster;
 use crate::cluster::checker::{Checker, ClientCall};
 use crate::cluster::compactor;
 use crate::cluster::hooks::{CallResult, Callers};
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::reply::Reply;
-use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::Phase;
 use crate::plan::Settings;
 

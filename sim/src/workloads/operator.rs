@@ -12,7 +12,7 @@ use crate::base::ids::index_of;
 use crate::base::keyed_rng::KeyedRng;
 use crate::cluster::Cluster;
 use crate::cluster::host::Running;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 
 /// On average, about one in this many client calls is accompanied by an operator request.
 const REQUEST_ONE_IN: u64 = 12;

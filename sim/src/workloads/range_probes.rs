@@ -13,7 +13,7 @@ use super::operator;
 use crate::base::keyed_rng::KeyedRng;
 use crate::cluster::Cluster;
 use crate::cluster::checker::Checker;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 
 /// The number of keys that probes choose from.
 const KEYS: u64 = 12;

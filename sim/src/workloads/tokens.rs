@@ -14,8 +14,8 @@ use super::clients::requests::key_name;
 use crate::cluster::Cluster;
 use crate::cluster::checker::{Checker, ClientCall};
 use crate::cluster::hooks::CallResult;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::reply::Reply;
-use crate::cluster::router::CallOrigin;
 
 /// The first token number for Authenticate calls that no planned client makes.
 const EXTRA_TOKEN_BASE: u32 = 100_000_000;

@@ -7,7 +7,7 @@ use quorate_core::router::{Request, V2Get, V2Wait};
 use super::operator;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::{MILLI, TICK};
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{Cluster, v2_expiry};
 
 /// On average, one in this many client calls is accompanied by a v2 request.

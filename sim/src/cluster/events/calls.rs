@@ -12,8 +12,8 @@ use crate::base::subjects;
 use crate::base::trace::Link;
 use crate::cluster::Cluster;
 use crate::cluster::hooks::CallResult;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::record::{OpenCall, Shown};
-use crate::cluster::router::CallOrigin;
 
 /// The length to which the keys and values of a response are cut.
 const RESULT_CHARS: usize = 200;

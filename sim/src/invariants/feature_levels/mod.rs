@@ -28,7 +28,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker, ClientCall};
 use crate::cluster::feature_levels::supported;
 use crate::cluster::hooks::CallResult;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{Cluster, Name};
 
 /// The level according to the Raft log, and the handshakes of each process.

@@ -9,7 +9,8 @@ use quorate_timeline::Subject;
 use super::spare_segments::spare_files;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::host::Host;
-use crate::cluster::router::{self, CallOrigin, PendingCall};
+use crate::cluster::origin::CallOrigin;
+use crate::cluster::router::{self, PendingCall};
 use crate::cluster::{Cluster, Name, v2_expiry};
 use crate::workloads::Workloads;
 

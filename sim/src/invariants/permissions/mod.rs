@@ -34,8 +34,8 @@ use crate::base::violation::{Invariant, Violation};
 use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker, ClientCall};
 use crate::cluster::hooks::CallResult;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::reply::Reply;
-use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
 
 /// A model of users and roles, built from the Raft log.

@@ -22,7 +22,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::base::wording;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{Cluster, Name};
 
 /// The pending reads, by call number.

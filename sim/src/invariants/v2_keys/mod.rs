@@ -14,7 +14,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::base::wording;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::hooks::CallResult;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{Cluster, Name, v2_expiry};
 use crate::workloads::v2::{draw_get, draw_wait};
 

@@ -250,6 +250,7 @@ settings! {
         apply_step_delay: Micros = 0, TIME.up_to(1);
         /// One in N loads fails or reads a corrupted record, except in the last second; 0 for none.
         /// A member that exits is restarted. The playground injects only failures.
+        /// Hashes meet corrupted records more often.
         read_error_every: u64 = 0, COUNT;
         /// Some processes accept only a few pending requests.
         small_request_queues: bool = false, Switch;

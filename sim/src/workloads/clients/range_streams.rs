@@ -19,8 +19,8 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::reply::Reply;
-use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
 
 /// The percentage of runs in which clients stream ranges.

@@ -22,7 +22,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{Cluster, watch_hub};
 use crate::plan::Stream;
 

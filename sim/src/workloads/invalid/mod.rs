@@ -13,7 +13,7 @@ use quorate_core::router::Request;
 
 use super::operator;
 use crate::cluster::Cluster;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 
 /// On average, one in this many client calls is accompanied by an invalid request.
 const INVALID_ONE_IN: u64 = 24;

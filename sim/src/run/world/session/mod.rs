@@ -26,7 +26,7 @@ use crate::base::time::{Micros, SECOND};
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::application_writes::ApplicationWrites;
-use crate::cluster::router::CallOrigin;
+use crate::cluster::origin::CallOrigin;
 use crate::cluster::{CLUSTER, Cluster, links, watch_hub};
 use crate::plan::domain::MAX_TIME;
 use crate::plan::{Fault, FaultKind, Plan, Trigger};

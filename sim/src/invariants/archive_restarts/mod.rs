@@ -3,6 +3,11 @@
 //! A process that starts from the backend at entry N archives only what follows N. So once the
 //! destination has worked for a while, the previous process's generation must reach N. That holds
 //! after a crash too, and however long the destination was down.
+//!
+//! Few runs last long enough to show such a gap, so its two causes are also checked when they
+//! happen: a backend write whose entries are not saved, and the removal of a saved segment.
+
+mod spool;
 
 use std::collections::BTreeMap;
 
@@ -42,6 +47,8 @@ struct Member {
 
 #[derive(Debug, Default)]
 struct Process {
+    /// The generations that saved segments continued at its start, and the last entries of those.
+    backlog: BTreeMap<String, u64>,
     /// The earlier generation, and the entry that it must reach.
     debt: Option<(String, u64)>,
     /// That generation, until it has been compared with this process's first base.
@@ -104,6 +111,7 @@ impl Member {
                 let could_save = process.spool_blocked.is_none_or(|at| now > at + TIMEOUT);
                 if process.is_continuous && could_save && applied == process.applied {
                     self.promised = index.0;
+                    self.check_saved(cluster, member, index.0)?;
                 }
             }
             ArchiveEvent::Disturbed(slot, until) => {
@@ -121,6 +129,9 @@ impl Member {
                     let reached = self.reached.entry(generation_of(&upload.name()).to_owned());
                     reached.and_modify(|it| *it = index.max(*it)).or_insert(index);
                 }
+            }
+            ArchiveEvent::Effect(Task::RemoveSpool(file), _) => {
+                self.check_removal(cluster, member, &spool::object_name(&file.file_name()))?;
             }
             ArchiveEvent::Acknowledged(Task::Request(Request::Put(upload), _)) => {
                 if upload.name().ends_with(".last") && process.first_base.is_none() {
@@ -160,7 +171,14 @@ impl Member {
             || earlier.previous.is_some()
             || earlier.has_gap
             || self.has_outdated_record;
+        let mut backlog = BTreeMap::new();
+        for (id, reached) in &self.reached {
+            if !self.has_outdated_record && cluster.destination.bucket.has_base(id) {
+                backlog.insert(id.clone(), spool::saved_through(cluster, member, id, *reached));
+            }
+        }
         self.process = Process {
+            backlog,
             is_first: previous.is_none(),
             debt,
             previous,
@@ -169,6 +187,33 @@ impl Member {
             disturbed: now,
             ..Process::default()
         };
+    }
+
+    /// Every entry up to `index` must be uploaded or saved.
+    fn check_saved(&self, cluster: &Cluster, member: usize, index: u64) -> Result<(), String> {
+        let Some(id) = &self.last_complete else { return Ok(()) };
+        let saved = spool::saved_through(cluster, member, id, self.reached[id]);
+        // The wait is bounded, and an archiver that is not polled saves nothing meanwhile.
+        let is_late = cluster.now > self.process.polled + POLL_INTERVAL;
+        if saved >= index || is_late || has_lost_objects(cluster, id) {
+            return Ok(());
+        }
+        Err(format!(
+            "writes entry {index} to its backend, although generation {id} is uploaded or saved \
+             only up to entry {saved}"
+        ))
+    }
+
+    /// A segment that an earlier process saved stays until it is uploaded, unless the disk is full.
+    fn check_removal(&self, cluster: &Cluster, member: usize, name: &str) -> Result<(), String> {
+        let (id, last) = (generation_of(name), last_index(name));
+        let is_owed = last <= self.process.backlog.get(id).copied();
+        let is_uploaded = last <= self.reached.get(id).copied();
+        let is_disk_full = archive_faults::disk(cluster, member).spare == 0;
+        if !is_owed || is_uploaded || is_disk_full || has_lost_objects(cluster, id) {
+            return Ok(());
+        }
+        Err(format!("deletes the intact saved segment {name}; expected it to be uploaded"))
     }
 
     fn check(&mut self, cluster: &Cluster, member: usize) -> Result<(), String> {
@@ -187,6 +232,7 @@ impl Member {
         if archive_faults::disk(cluster, member).spare == 0 {
             // A member frees the spool's space before it runs out of its own.
             (process.debt, self.promised) = (None, 0);
+            process.backlog.clear();
             process.spool_blocked = process.spool_blocked.max(Some(now));
         } else if is_late || status.spooled_bytes + status.buffered_bytes as u64 > limit {
             process.spool_blocked = process.spool_blocked.max(Some(now));
@@ -196,8 +242,7 @@ impl Member {
             return Ok(());
         }
         if let Some((id, owed)) = process.debt.take()
-            && !faults.has_tampered_with(&id)
-            && !faults.corrupted_spools.contains(&id)
+            && !has_lost_objects(cluster, &id)
             && self.reached[&id] < owed
         {
             return Err(format!(
@@ -224,6 +269,12 @@ impl Member {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether a fault has changed an object of a generation, or one of its saved segments.
+fn has_lost_objects(cluster: &Cluster, generation: &str) -> bool {
+    let faults = &cluster.destination.faults;
+    faults.has_tampered_with(&generation) || faults.corrupted_spools.contains(generation)
 }
 
 /// Whether a generation whose base arrived unnoticed has the entries from `end` to `base`.
