@@ -5,6 +5,7 @@
 #
 #   OLD=<path>        the only binary to start from; without it, each release is built from git history
 #   QUORATE=<path>    the new one; without it, that is built, too
+#   BUILD_ONLY=1      only build the releases
 #   BASE_PORT=24790   where the ports begin
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -40,7 +41,7 @@ if [[ -z ${OLD:-} ]]; then
     # A release never changes, so all checkouts share its binary.
     binary=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/quorate-$release
     [[ -x $binary ]] || build_release "$release" "$binary"
-    OLD=$binary QUORATE=$QUORATE node/scripts/upgrade.sh
+    [[ -n ${BUILD_ONLY:-} ]] || OLD=$binary QUORATE=$QUORATE node/scripts/upgrade.sh
   done
   exit
 fi
