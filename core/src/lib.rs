@@ -24,7 +24,8 @@
 //! - Requests: [`router`], [`lock`] (locks and elections), [`limits`] (admission control).
 //! - Others: [`maintenance`] (background tasks), [`snapshotter`] (snapshot transfer), [`link`]
 //!   (peer connections), [`proxy`], [`migration`] (taking over from a running etcd), [`archive`]
-//!   (continuous backup), [`diagnosis`] (what is wrong with a cluster).
+//!   (continuous backup), [`diagnosis`] (what is wrong with a cluster), [`audit`] (costly
+//!   checks of invariants).
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -35,6 +36,7 @@ extern crate alloc;
 pub mod api;
 #[expect(missing_docs, reason = "its enums have many variants that need no explanation")]
 pub mod archive;
+pub mod audit;
 #[expect(missing_docs, reason = "its enums have many variants that need no explanation")]
 pub mod diagnosis;
 pub mod digest;

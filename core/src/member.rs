@@ -53,6 +53,7 @@ use bytes::Bytes;
 use quorate_raft::StartError;
 
 use crate::api::Unavailable;
+use crate::audit;
 use crate::quorum::Configuration;
 use crate::raft::{self, Custom, Envelope, InitialState, Message, Raft, ReadId};
 use crate::request::{Request, publishes};
@@ -215,6 +216,19 @@ impl Member {
         self.release_reads(out);
         self.complete_transfers();
         out.append(&mut self.replies);
+        self.check_invariants();
+    }
+
+    fn check_invariants(&self) {
+        self.leases.check_invariants(self.now);
+        if !audit::is_due(self.now.0, || self.deadlines.len()) {
+            return;
+        }
+        self.pending.audit();
+        let timed = self.deadlines.iter().filter(|(_, n)| self.pending.contains(*n)).count();
+        let is_catching_up = self.catching_up.is_some_and(|n| self.pending.contains(n));
+        let untimed = self.pending.len() - timed;
+        assert_eq!(untimed, usize::from(is_catching_up), "the requests without a deadline");
     }
 
     /// Passes on the reads that Raft has confirmed. Returns whether there were any.

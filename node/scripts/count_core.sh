@@ -8,6 +8,7 @@
 # whatever simulates and judges them.
 set -euo pipefail
 
+export QUORATE_SIM_AUDITS=0
 TIMES=100
 # The doors of the core (ARCHITECTURE.md, "The life of one put"). All that they call is counted, too. None of them
 # may call another, and each must be there by its name: generic functions may be inlined into the simulator.

@@ -296,6 +296,15 @@ impl Archiver {
             self.counts.generations += 1;
             self.notices.push_back(Notice::Started(id, store.revision()));
         }
+        self.check_invariants();
+    }
+
+    fn check_invariants(&self) {
+        let mut earlier = self.writers.iter().rev().skip(1);
+        assert!(earlier.all(Writer::is_restorable), "only the newest base may be incomplete");
+        for writer in &self.writers {
+            writer.check_invariants(self.applied.index);
+        }
     }
 
     /// Returns the reason to abandon the incomplete base, if there is one.

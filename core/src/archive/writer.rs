@@ -15,6 +15,7 @@ use super::coordinator::SpoolFile;
 use super::format::{GenerationId, Item, Kind, Mark, Name, Upload};
 use super::interface::{Config, Notice, Now};
 use super::inventory::Inventory;
+use crate::audit;
 use crate::store::{Capture, Store, Values};
 use crate::types::Index;
 
@@ -346,6 +347,18 @@ impl Writer {
             }
         };
         self.inventory.add(&batch.and_then(|batch| batch.sealed).expect("the object was offered"));
+    }
+
+    pub(super) fn check_invariants(&self, applied: Index) {
+        if !audit::is_due(applied.0, || self.segments.len()) {
+            return;
+        }
+        let firsts = self.segments.iter().map(|segment| segment.first);
+        let next = self.uploaded.id.index.next();
+        assert!(firsts.clone().next().is_none_or(|first| first == next), "entry {next} is missing");
+        assert!(firsts.is_sorted_by(|one, next| one < next), "segments are out of order");
+        let has_all = !self.segments.is_empty() || self.uploaded.id.index == applied;
+        assert!(has_all || !self.is_open, "an open generation lacks entry {applied}");
     }
 }
 

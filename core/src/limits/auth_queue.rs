@@ -20,6 +20,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use super::wrong_passwords::{Guess, WrongPasswords};
+use crate::audit;
 use crate::digest::Digest;
 use crate::types::Ticks;
 
@@ -133,6 +134,7 @@ impl AuthQueue {
         }
         queue.push_back((attempt, user));
         self.guesses.insert(attempt, guess);
+        self.check_invariants();
         Ok(())
     }
 
@@ -159,6 +161,7 @@ impl AuthQueue {
         }
         self.last = Some(source);
         self.running.insert(attempt, (source, user));
+        self.check_invariants();
         Some(attempt)
     }
 
@@ -176,6 +179,7 @@ impl AuthQueue {
         self.failures.insert(key, Failures { count: before + 1, until });
         self.wrong.record(key, guess, self.now);
         self.reject_waiting_repeats(key, guess);
+        self.check_invariants();
     }
 
     fn reject_waiting_repeats(&mut self, key @ (source, user): (Source, User), guess: Guess) {
@@ -244,6 +248,18 @@ impl AuthQueue {
             if let Some(key) = oldest.map(|(key, _)| *key) {
                 self.failures.remove(&key);
             }
+        }
+    }
+
+    fn check_invariants(&self) {
+        assert!(self.running.len() <= self.parallel, "too many checks run");
+        assert!(self.waiting.len() <= MAX_SOURCES, "too many sources wait");
+        assert!(self.failures.len() <= FAILURE_HISTORY.0, "too many failures are recorded");
+        if audit::is_due(self.guesses.len() as u64, || self.waiting.len()) {
+            let busy: BTreeSet<Source> = self.running.values().map(|(source, _)| *source).collect();
+            assert_eq!(busy.len(), self.running.len(), "a source runs two checks");
+            let queued: usize = self.waiting.values().map(VecDeque::len).sum();
+            assert_eq!(self.guesses.len(), queued + busy.len(), "each attempt has one password");
         }
     }
 }

@@ -27,6 +27,7 @@ use core::mem;
 use core::net::IpAddr;
 
 use crate::api::Unavailable;
+use crate::audit;
 use crate::types::Ticks;
 
 /// The server's budget for large requests, in bytes.
@@ -225,6 +226,19 @@ impl LargeRequests {
             let bytes = self.dequeue(from, number);
             self.admitted.insert(number, pool);
             self.account(from, pool, |held| held + bytes);
+        }
+        self.check_invariants();
+    }
+
+    fn check_invariants(&self) {
+        let [shared, reserves @ ..] = self.reserved;
+        assert!(reserves.iter().all(|bytes| *bytes <= self.limit / 4), "a reserve is exceeded");
+        assert!(shared > 0 || self.waiting.is_empty(), "a request waits for an empty pool");
+        if audit::is_due(self.last, || self.admitted.len()) {
+            let sharing = self.admitted.values().filter(|pool| matches!(pool, Pool::Shared));
+            assert!(shared <= self.limit || sharing.count() == 1, "the shared pool is exceeded");
+            let is_released = self.reserved == [0; 4] && self.held.is_empty();
+            assert!(is_released || !self.admitted.is_empty(), "a reservation has leaked");
         }
     }
 

@@ -262,4 +262,25 @@ impl PieceMemory {
             }
         }
     }
+
+    pub(super) fn audit(&self) {
+        let (mut value_bytes, mut waiting, mut keepers) = (0, BTreeSet::new(), BTreeSet::new());
+        for (id, stream) in &self.streams {
+            match stream.value {
+                Value::None => {}
+                Value::Waits(position) => _ = waiting.insert(position),
+                Value::InUse { bytes, .. } => value_bytes += bytes,
+                Value::Kept { bytes, since } => {
+                    value_bytes += bytes;
+                    keepers.insert((since, *id));
+                }
+            }
+        }
+        assert_eq!(self.value_bytes, value_bytes, "the size of the borrowed values");
+        assert!(self.waiting.keys().eq(&waiting), "the queue differs from the waiting streams");
+        assert_eq!(self.keepers, keepers, "the streams that keep a value");
+        let growth: usize = self.streams.values().map(|stream| stream.growth_bytes).sum();
+        assert_eq!(self.growth_bytes, growth, "the size of the pieces above the minimum");
+        assert!(growth <= self.limits.capacity / 8, "pieces have grown by {growth} bytes");
+    }
 }

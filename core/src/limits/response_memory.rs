@@ -28,6 +28,7 @@ use core::mem;
 use core::time::Duration;
 
 use super::piece_memory::{LoadKind, PIECE_RANGE, PIECES_PER_STREAM, PieceMemory};
+use crate::audit;
 use crate::types::Ticks;
 
 /// The limits of [`ResponseMemory`].
@@ -114,7 +115,7 @@ struct Connection {
     queues: ByPool<BTreeMap<u64, (ResponseId, usize)>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(PartialEq, Debug, Default)]
 struct ByPool<T> {
     small: T,
     large: T,
@@ -393,6 +394,7 @@ impl ResponseMemory {
     fn share_values(&mut self) {
         let unreserved = self.limits.capacity.saturating_sub(self.total.large);
         self.pieces.share(unreserved, &mut self.actions);
+        self.check_invariants();
     }
 
     /// Removes the action that resumes the caller's own response. Returns whether there was one.
@@ -465,6 +467,28 @@ impl ResponseMemory {
             self.waiting += 1;
         }
         self.active_connections += usize::from(connection.is_sharing());
+    }
+
+    fn check_invariants(&self) {
+        if !audit::is_due(self.last, || self.responses.len()) {
+            return;
+        }
+        let (mut total, mut watch_bytes, mut waiting) = (ByPool::<usize>::default(), 0, 0);
+        for Response { state, is_watch, .. } in self.responses.values() {
+            *total.of(state.is_large(self.limits.small)) += state.held();
+            watch_bytes += if *is_watch { state.large_bytes(self.limits.small) } else { 0 };
+            waiting += usize::from(matches!(state, State::Waits(..)));
+        }
+        assert_eq!(self.total, total, "the reserved bytes");
+        assert_eq!(self.watch_bytes, watch_bytes, "the bytes that watch streams hold");
+        assert_eq!(self.waiting, waiting, "the number of waiting responses");
+        let sharing = self.connections.values().filter(|connection| connection.is_sharing());
+        assert_eq!(self.active_connections, sharing.count(), "the connections that have a share");
+        for (number, Connection { queues, .. }) in &self.connections {
+            assert_eq!(self.queued.small.contains(number), !queues.small.is_empty());
+            assert_eq!(self.queued.large.contains(number), !queues.large.is_empty());
+        }
+        self.pieces.audit();
     }
 }
 

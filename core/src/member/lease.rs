@@ -167,6 +167,10 @@ impl Leases {
         self.responses.clear();
         self.calls.leader_changed();
     }
+
+    pub(super) fn check_invariants(&self, now: Ticks) {
+        self.timers.check_invariants(now);
+    }
 }
 
 impl Member {

@@ -44,4 +44,9 @@ impl PendingRequests {
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
+
+    pub(super) fn audit(&self) {
+        let bytes: u64 = self.all.values().map(|pending| pending.bytes).sum();
+        assert_eq!(self.bytes, bytes, "the size of the pending commands");
+    }
 }

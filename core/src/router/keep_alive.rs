@@ -109,6 +109,7 @@ impl KeepAlives {
         }
         self.slots.insert(lease, Slot { covered: 1, ..Slot::default() });
         self.waiting.push_back(lease);
+        self.check_invariants();
     }
 
     /// Returns the next lease to renew, if one may be sent.
@@ -138,6 +139,7 @@ impl KeepAlives {
             self.responses.push_back(KeptAlive { lease: *lease, life: *life, revision: *revision });
             self.in_flight.pop_front();
         }
+        self.check_invariants();
     }
 
     /// Whether a response is ready for the client.
@@ -160,6 +162,7 @@ impl KeepAlives {
         } else {
             self.waiting.push_back(response.lease);
         }
+        self.check_invariants();
         Some(response)
     }
 
@@ -179,9 +182,12 @@ impl KeepAlives {
     /// use.
     #[must_use]
     pub fn leases(&self) -> usize {
+        self.slots.len()
+    }
+
+    fn check_invariants(&self) {
         let held = self.waiting.len() + self.in_flight.len() + self.responses.len();
         assert_eq!(held, self.slots.len(), "each lease is in exactly one queue");
-        held
     }
 
     fn slot(&mut self, lease: LeaseId) -> &mut Slot {

@@ -218,6 +218,16 @@ impl Cluster {
         }
         Ok(cluster)
     }
+
+    pub(super) fn audit(&self) {
+        assert!(is_sorted(&self.members), "the members are not sorted by ID");
+        for id in self.voters.all().chain(self.leaving.iter().map(|(id, _)| *id)) {
+            assert!(self.member(id).is_some(), "voter {id} is not a member");
+        }
+        for id in &self.removed {
+            assert!(self.member(*id).is_none(), "the ID of removed member {id} is reused");
+        }
+    }
 }
 
 fn default_voters(members: &[Member]) -> Configuration {

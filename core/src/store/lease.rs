@@ -31,8 +31,9 @@ use core::{iter, mem};
 
 use bytes::Bytes;
 
-use super::mvcc::{Record, Written};
+use super::mvcc::{KeySpace, Record, Written};
 use super::rows::{Damage, Row, RowKey};
+use crate::api::KeyRange;
 use crate::request::MAX_TTL;
 use crate::types::{Index, LeaseId, Seconds};
 
@@ -175,6 +176,18 @@ impl Leases {
     /// Returns the backend rows of all leases, in ID order.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.spans().map(|(id, span)| span.row(id))
+    }
+
+    pub(super) fn audit(&self, keyspace: &KeySpace) {
+        let mut leased = 0;
+        for (at, stored) in keyspace.latest_in(KeyRange::From(&[])) {
+            let Some(id) = lease_of(stored.latest()) else { continue };
+            let is_attached = self.table.get(&id).is_some_and(|it| it.keys.contains(stored.key()));
+            assert!(is_attached, "the key of record {at} is not attached to its lease {id}");
+            leased += 1;
+        }
+        let attached: usize = self.table.values().map(|lease| lease.keys.len()).sum();
+        assert_eq!(attached, leased, "the number of keys that are attached to leases");
     }
 }
 

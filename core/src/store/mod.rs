@@ -105,6 +105,7 @@ use self::v2::V2Keys;
 use self::versions::Version;
 use crate::api::etcdserverpb::{AlarmMember, AlarmType, Member, ResponseHeader};
 use crate::api::{Method, RequestError, Subject, short_header};
+use crate::audit;
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;
@@ -443,6 +444,17 @@ impl Store {
             sum: self.tally.sum,
             size: self.size,
         }
+    }
+
+    /// Runs after each whole entry. The keyspace checks itself.
+    fn check_invariants(&self) {
+        let clock = self.applied.index.0;
+        if audit::is_due(clock, || self.keys()) {
+            self.leases.audit(&self.keyspace);
+            self.cluster.audit();
+        }
+        self.auth.check_invariants(clock);
+        self.v2.check_invariants(clock);
     }
 }
 

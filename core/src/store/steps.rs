@@ -145,6 +145,7 @@ impl Applier {
             step.lacks_previous |= !started.allowance.has_previous;
             step.detached.extend(store.leases.commit());
             applied(store.finish(&started, outcome, (rows, events), effects));
+            store.check_invariants();
             step.states.extend(self.reports_states.then(|| (store.revision(), store.state_hash())));
             values.clear();
             step.add_omitted(started, store);

@@ -192,4 +192,22 @@ impl Hub {
         assert!(removed, "{id:?} is not in {group:?}");
         stream.behind -= usize::from(!matches!(group, Group::Synced(_)));
     }
+
+    pub(super) fn audit_streams(&self) {
+        for (id, stream) in &self.streams {
+            let groups = stream.watchers.values().map(|watcher| self.watchers[watcher].group());
+            let behind = groups.clone().filter(|group| !matches!(group, Group::Synced(_)));
+            assert_eq!(stream.behind, behind.count(), "the watchers of {id} that are not synced");
+            let lagging = groups.filter(|group| matches!(group, Group::Lagging(_)));
+            assert_eq!(stream.lagging.len(), lagging.count(), "the lagging watchers of {id}");
+            assert_eq!(stream.is_resuming, self.resuming.contains(id), "whether {id} resumes");
+            let will_resume = stream.is_resuming || stream.queued() > 0;
+            assert!(stream.lagging.is_empty() || will_resume, "the watchers of {id} never resume");
+            if let Some(due) = stream.progress_due {
+                assert!(self.progress_rounds.contains(&(due, *id)), "{id} has no progress round");
+            }
+        }
+        let listed: usize = self.streams.values().map(|stream| stream.watchers.len()).sum();
+        assert_eq!(listed, self.watchers.len(), "each watcher belongs to one stream");
+    }
 }

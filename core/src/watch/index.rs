@@ -119,4 +119,14 @@ impl Index {
         self.interests.insert(id, Interest { keys: keys.clone(), members: BTreeSet::new() });
         id
     }
+
+    pub(super) fn audit(&self) {
+        for (id, interest) in &self.interests {
+            assert_eq!(self.interest(&interest.keys), Some(*id), "the interest of some keys");
+            assert!(!interest.members.is_empty(), "{id:?} has no watcher");
+        }
+        assert_eq!(self.watchers, self.all().count(), "the number of indexed watchers");
+        let indexed = self.exact.len() + self.intervals.audit();
+        assert_eq!(indexed, self.interests.len(), "the number of indexed interests");
+    }
 }

@@ -107,6 +107,11 @@ impl Intervals {
         }
         false
     }
+
+    /// Returns the number of intervals.
+    pub(super) fn audit(&self) -> usize {
+        self.root.as_deref().map_or(0, audit)
+    }
 }
 
 impl End {
@@ -202,4 +207,11 @@ fn pseudo_random(number: u64) -> u64 {
     let mixed = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)
+}
+
+fn audit(node: &Node) -> usize {
+    let children = [&node.left, &node.right].into_iter().flatten();
+    let ends = children.clone().map(|child| &child.max_end);
+    assert_eq!(&node.max_end, ends.fold(&node.interval.end, Ord::max), "a subtree's largest end");
+    1 + children.map(|child| audit(child)).sum::<usize>()
 }

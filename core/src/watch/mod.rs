@@ -77,6 +77,7 @@ use self::index::Index;
 use self::stream::Stream;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::{Header, RequestError, Subject};
+use crate::audit;
 use crate::random::Random;
 use crate::store::{Auth, OmittedPrevious};
 use crate::types::{ClusterId, NodeId, Term, Ticks};
@@ -404,6 +405,12 @@ impl Hub {
         for behind in [&self.unsynced, &self.lagging] {
             let newest = behind.last().map_or(0, |(next, _)| *next);
             assert!(newest <= self.published, "revision {newest} is not published yet");
+        }
+        if audit::is_due(self.clock.0 + self.published.unsigned_abs(), || self.watchers.len()) {
+            self.audit_streams();
+            self.synced.audit();
+            self.swept.audit();
+            self.swept_with_previous.audit();
         }
     }
 }

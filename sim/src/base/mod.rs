@@ -1,5 +1,6 @@
 //! What every other module uses: time, seeded randomness, IDs, counters and violations.
 
+pub(crate) mod audits;
 pub mod backtrace;
 pub mod bug;
 pub mod counters;

@@ -97,6 +97,7 @@ use self::raft_model::RaftModel;
 use self::releases::Releases;
 use self::router::PendingCall;
 use self::timeline::{Phase, Timeline};
+use crate::base::audits;
 use crate::base::ids::id;
 use crate::base::keyed_rng::KeyedRng;
 use crate::base::time::Micros;
@@ -138,6 +139,7 @@ impl Cluster {
         new_model: fn((usize, usize), HardState, &Entry) -> M,
         reader: Option<Box<dyn Reader>>,
     ) -> Self {
+        audits::enable();
         let (members, machines) = (plan.settings.members as usize, plan.settings.machines());
         let hard = HardState { term: Term(1), vote: None };
         let (bootstrap, mut out) = (bootstrap_entry(members), Output::new(Trace::new(reader)));

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{Fragment, Position};
+use crate::audit;
 use crate::member::load;
 use crate::raft::{self, AppendEntries, Custom, Envelope, Message};
 use crate::snap::OutgoingId;
@@ -200,6 +201,7 @@ impl Queue {
         if self.messages.is_empty() && self.buffer.capacity() > MAX_IDLE_BUFFER {
             self.clear();
         }
+        self.check_invariants();
     }
 
     /// Continues from the last acknowledged byte.
@@ -224,5 +226,14 @@ impl Queue {
     fn drop_if(&mut self, is_obsolete: impl Fn(&Queued) -> bool) {
         self.messages.retain(|queued| !is_obsolete(queued));
         self.bytes = self.messages.iter().map(|queued| queued.bytes).sum();
+    }
+
+    fn check_invariants(&self) {
+        if audit::is_due(self.next_number, || self.messages.len()) {
+            let numbers = self.messages.iter().map(|queued| queued.number);
+            assert!(numbers.is_sorted_by(|one, next| one < next), "messages are out of order");
+            let bytes: usize = self.messages.iter().map(|queued| queued.bytes).sum();
+            assert_eq!(self.bytes, bytes, "the size of the queued messages");
+        }
     }
 }

@@ -28,6 +28,7 @@ use alloc::vec::Vec;
 
 use super::promotion::{ExpiryOrder, Promotion};
 use crate::api::wire::{LeaseEnd, LeaseRemaining};
+use crate::audit;
 use crate::store::{Fact, Span};
 use crate::types::{LeaseId, LeaseLife, Seconds, Term, Ticks};
 
@@ -293,6 +294,19 @@ impl Timers {
         let timer = self.primary.as_ref().and_then(|primary| primary.timers.get(&id));
         timer.is_some_and(|timer| timer.stage == Stage::Revoking || timer.in_flight > 0)
     }
+
+    pub(super) fn check_invariants(&self, now: Ticks) {
+        assert_eq!(self.order.len(), self.spans.len(), "each lease has one place in the order");
+        if !audit::is_due(now.0, || 4 * self.spans.len()) {
+            return;
+        }
+        for (id, span) in &self.spans {
+            assert!(self.order.contains(&(span.left(), *id)), "lease {id} is out of order");
+        }
+        if let Some(primary) = &self.primary {
+            primary.audit(&self.spans);
+        }
+    }
 }
 
 impl Primary {
@@ -379,6 +393,17 @@ impl Primary {
             self.checkpoints.remove(&(at, id));
         }
         self.checkpoints.extend(next.map(|at| (at, id)));
+    }
+
+    fn audit(&self, spans: &BTreeMap<LeaseId, Span>) {
+        let has_all = self.timers.len() == spans.len();
+        assert!(has_all || !self.promotion.is_complete(), "a lease has no timer");
+        assert!(self.timers.keys().all(|id| spans.contains_key(id)), "a timer has no lease");
+        let running = self.timers.iter().filter(|(_, timer)| timer.stage == Stage::Running);
+        let ends = running.map(|(id, timer)| (timer.deadline, *id));
+        assert_eq!(self.ends, ends.collect(), "the expiry queue");
+        let due = self.timers.iter().filter_map(|(id, timer)| Some((timer.checkpoint?, *id)));
+        assert_eq!(self.checkpoints, due.collect(), "the checkpoint queue");
     }
 }
 

@@ -38,6 +38,7 @@ use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::api::etcdserverpb::{
     ResponseHeader, WatchCancelRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
+use crate::audit;
 use crate::watch::{CloseReason, StreamId, WatchId};
 
 /// The limits of the clients' streams.
@@ -149,6 +150,7 @@ impl Watches {
             }
             WatchInput::Told(response) => self.on_response(&response),
         }
+        self.check_invariants();
         out.append(&mut self.out);
     }
 
@@ -290,6 +292,23 @@ impl Watches {
     fn probe_progress(&mut self) {
         if !core::mem::replace(&mut self.is_probing, true) {
             self.request_progress();
+        }
+    }
+
+    fn check_invariants(&self) {
+        if !audit::is_due(self.last_id.unsigned_abs(), || self.watches) {
+            return;
+        }
+        let watches = self.clients.values().flat_map(|client| client.watches.values());
+        assert_eq!(self.watches, watches.clone().count(), "the number of watches");
+        let served: usize = self.watchers.values().map(|watcher| watcher.watches.len()).sum();
+        assert_eq!(served, watches.filter(|it| it.watcher.is_some()).count(), "the served watches");
+        for (id, watcher) in &self.watchers {
+            for (stream, watch_id) in &watcher.watches {
+                let watch = &self.clients[stream].watches[watch_id];
+                assert_eq!(watch.watcher, Some(*id), "the watcher of {watch_id:?} of {stream}");
+                assert_eq!(watch.spec, watcher.spec, "the keys of {watch_id:?} of {stream}");
+            }
         }
     }
 }

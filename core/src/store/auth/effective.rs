@@ -15,6 +15,7 @@ use super::key_set::KeySet;
 use super::{Auth, PasswordHash, ROOT, User};
 use crate::api::KeyRange;
 use crate::api::authpb::permission::Type;
+use crate::audit;
 
 /// The roles of a user, by name.
 pub(crate) type Roles = BTreeSet<Arc<str>>;
@@ -84,6 +85,21 @@ impl Auth {
             read: of([Type::Read, Type::Readwrite]),
             write: of([Type::Write, Type::Readwrite]),
         })
+    }
+
+    pub(in crate::store) fn check_invariants(&self, clock: u64) {
+        // Merging a user's permissions costs as much as visiting many other items.
+        if !audit::is_due(clock, || 16 * self.users.len()) {
+            return;
+        }
+        for (name, user) in &self.users {
+            let exists = |role: &Arc<str>| &**role == ROOT || self.roles.contains_key(role);
+            assert!(user.roles.iter().all(exists), "user {name} has a role that does not exist");
+            assert_eq!(user.permissions, self.merge(&user.roles), "the permissions of {name}");
+            assert_eq!(user.permissions, self.permissions[&user.roles].0, "the shared permissions");
+        }
+        let sharing: usize = self.permissions.values().map(|(_, users)| users).sum();
+        assert_eq!(sharing, self.users.len(), "the number of users that share permissions");
     }
 }
 

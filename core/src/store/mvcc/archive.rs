@@ -29,6 +29,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::cache::Cache;
+use super::records::Records;
 use super::{KeySpace, Revision, SpillFile, Values};
 
 /// Read access to the records in the backend.
@@ -119,6 +120,12 @@ impl Archiving {
             || self.bytes > self.recent.bytes / part
             || (self.changes > 0 && self.goal >= Some(self.next))
     }
+
+    pub(super) fn audit(&self, records: &Records) {
+        let unvisited = records.since(self.next).map(|(_, stored)| stored.len() as u64);
+        assert_eq!(self.changes, unvisited.clone().count() as u64, "the unvisited changes");
+        assert_eq!(self.bytes, unvisited.sum::<u64>(), "the size of the unvisited changes");
+    }
 }
 
 impl KeySpace {
@@ -192,6 +199,8 @@ impl KeySpace {
         }
         replaced.into_iter().for_each(|(at, before)| self.records.archive(at, before));
         let evict = |cache: &mut Cache| cache.evict(&mut self.records, written, budget - visited);
-        visited + self.cache.as_mut().map_or(0, evict)
+        let evicted = self.cache.as_mut().map_or(0, evict);
+        self.check_invariants();
+        visited + evicted
     }
 }

@@ -109,4 +109,9 @@ impl Cache {
         let (at, _) = records.since(self.next).next()?;
         (at.main <= written).then_some(at) // Only values in the backend may be evicted.
     }
+
+    pub(super) fn audit(&self) {
+        let bytes: u64 = self.admitted.iter().map(|(_, len)| len).sum();
+        assert_eq!(self.admitted_bytes, bytes, "the size of the admitted values");
+    }
 }

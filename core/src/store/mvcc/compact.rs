@@ -156,6 +156,7 @@ impl KeySpace {
         if let Some(spill) = spill.filter(|_| !claims.is_empty()) {
             self.retain(&removed, &claims, spill);
         }
+        self.check_invariants();
         (removed, self.removal.left(limit))
     }
 

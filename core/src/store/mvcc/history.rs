@@ -143,7 +143,7 @@ impl History {
         left > 0
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match self {
             Self::One(_) => 1,
             Self::Many(changes) => changes.len(),

@@ -123,6 +123,11 @@ impl KeyIndex {
         }
         Walk { range, at, visits_unchanged: true, histories: histories.iter(), path }
     }
+
+    /// Returns the number of changes.
+    pub(super) fn audit(&self) -> usize {
+        self.root.audit(self.root.height())
+    }
 }
 
 impl<'a> Walk<'a> {
@@ -157,11 +162,7 @@ impl<'a> Iterator for Walk<'a> {
 
 impl Node {
     fn new(content: Content) -> Self {
-        let live = match &content {
-            Content::Leaf(page) => live_among(page.items()),
-            Content::Inner(page) => page.items().iter().map(|child| child.live).sum(),
-        };
-        Self { live, changed: content.changed(), content }
+        Self { live: content.live(), changed: content.changed(), content }
     }
 
     fn change(&mut self, key: &[u8], change: Change) -> Option<Revision> {
@@ -226,9 +227,33 @@ impl Node {
             },
         }
     }
+
+    fn height(&self) -> usize {
+        match &self.content {
+            Content::Leaf(_) => 0,
+            Content::Inner(page) => 1 + page.items()[0].height(),
+        }
+    }
+
+    fn audit(&self, height: usize) -> usize {
+        assert_eq!(self.height(), height, "all leaves have the same depth");
+        assert_eq!(self.live, self.content.live(), "the number of live keys in a subtree");
+        assert!(self.changed >= self.content.changed(), "a change is newer than {}", self.changed);
+        match &self.content {
+            Content::Leaf(page) => page.items().iter().map(History::len).sum(),
+            Content::Inner(page) => page.items().iter().map(|child| child.audit(height - 1)).sum(),
+        }
+    }
 }
 
 impl Content {
+    fn live(&self) -> usize {
+        match self {
+            Self::Leaf(page) => live_among(page.items()),
+            Self::Inner(page) => page.items().iter().map(|child| child.live).sum(),
+        }
+    }
+
     /// Returns the latest revision that changed the subtree.
     fn changed(&self) -> i64 {
         let last = match self {

@@ -100,6 +100,7 @@ use self::key_index::KeyIndex;
 use self::records::Records;
 use self::retained::Retained;
 use crate::api::KeyRange;
+use crate::audit;
 
 /// Identifies a change by its transaction and its position within that transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -241,6 +242,7 @@ impl KeySpace {
     /// Makes all changes since the last call visible, under one main revision.
     pub(crate) fn commit(&mut self) {
         (self.revision, self.written) = (self.head(), 0);
+        self.check_invariants();
     }
 
     /// Advances the revision without a change. Compact past the gap before saving the keyspace.
@@ -371,6 +373,33 @@ impl KeySpace {
             archiving.note(at, stored.len(), replaced);
         }
         self.records.push(at, stored);
+    }
+
+    fn check_invariants(&self) {
+        if !audit::is_due(self.revision.unsigned_abs(), || self.records.len()) {
+            return;
+        }
+        self.records.audit();
+        assert_eq!(self.index.audit(), self.records.len(), "each change in the index has a record");
+        let finished = self.removal.finished().unwrap_or(0);
+        assert!(finished <= self.compacted(), "removal has passed the compact revision");
+        for (at, stored) in self.records.iter() {
+            let history = self.index.get(stored.key()).expect("a record has a history");
+            assert_eq!(history.since(at).next(), Some(at), "a record is not in its history");
+            assert!(at.main <= self.head(), "record {at} is after the current revision");
+            let is_needed = at.main >= finished || history.at(finished) == Some(at);
+            assert!(is_needed, "record {at} has outlived the removal up to {finished}");
+            if history.last().at() == at {
+                let is_tombstone = stored.latest().kind() != Kind::Put;
+                assert_eq!(is_tombstone, history.last().is_delete(), "the kind of record {at}");
+            }
+        }
+        if let Some(archiving) = &self.archiving {
+            archiving.audit(&self.records);
+        }
+        if let Some(cache) = &self.cache {
+            cache.audit();
+        }
     }
 }
 

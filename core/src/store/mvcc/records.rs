@@ -206,6 +206,21 @@ impl Records {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Revision, &Stored)> {
         self.pages.iter().flat_map(Page::iter)
     }
+
+    pub(crate) fn len(&self) -> usize {
+        self.pages.iter().map(|page| page.slots.len()).sum()
+    }
+
+    pub(super) fn audit(&self) {
+        let revisions = self.iter().map(|(at, _)| at);
+        assert!(revisions.is_sorted_by(|one, next| one < next), "revisions must increase");
+        for page in &self.pages {
+            let oldest = page.slots.first().expect("no page is empty").at(page.first);
+            assert!(page.first <= oldest, "the page of {oldest} starts at {}", page.first);
+        }
+        let cached: u64 = self.iter().map(|(_, stored)| self.cached_len(stored)).sum();
+        assert_eq!(self.cached_bytes, cached, "the size of the cached values");
+    }
 }
 
 impl Page {

@@ -101,6 +101,13 @@ impl History {
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.events.iter().map(row)
     }
+
+    pub(super) fn audit(&self) {
+        let indexes = self.events.iter().map(index);
+        assert!(indexes.is_sorted_by(|one, next| one + 1 == *next), "the events have a gap");
+        let bytes: usize = self.events.iter().map(V2Event::encoded_len).sum();
+        assert_eq!(self.bytes, bytes, "the size of the retained events");
+    }
 }
 
 /// Whether a watch on `path` receives `event`. That includes the removal of an ancestor directory.

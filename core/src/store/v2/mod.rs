@@ -34,6 +34,7 @@ use super::rows::Row;
 use super::versions::Version;
 use crate::api::wire::{V2Action, V2Change, V2Event};
 use crate::api::{Response, V2Error, V2Response};
+use crate::audit;
 
 pub use self::history::V2Limits;
 
@@ -110,5 +111,12 @@ impl V2Keys {
 
     fn v2_response(&self, outcome: Result<Option<V2Event>, V2Error>) -> V2Response {
         V2Response { index: self.index(), outcome }
+    }
+
+    pub(super) fn check_invariants(&self, clock: u64) {
+        if audit::is_due(clock, || self.index() as usize) {
+            self.tree.audit();
+            self.history.audit();
+        }
     }
 }

@@ -161,6 +161,18 @@ impl Tree {
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.nodes.iter().map(|(path, node)| node.row(path))
     }
+
+    pub(super) fn audit(&self) {
+        let mut expiring = 0;
+        for (path, node) in &self.nodes {
+            assert!(self.get(path).is_ok(), "{path} has no parent directory");
+            if let Some(end) = node.expiration {
+                assert!(self.expirations.contains(&(end, path.clone())), "{path} never expires");
+                expiring += 1;
+            }
+        }
+        assert_eq!(self.expirations.len(), expiring, "the number of nodes that expire");
+    }
 }
 
 #[cfg(test)]
