@@ -12,6 +12,7 @@ use std::fmt::Debug;
 pub const NEW_RUN: &str = "== ";
 
 /// Reports a step. Takes the arguments of `format!`.
+#[macro_export]
 macro_rules! narrate {
     ($($text:tt)*) => {
         if $crate::narration::is_enabled() {
@@ -65,12 +66,12 @@ pub(crate) fn silently<T>(prepare: impl FnOnce() -> T) -> T {
 }
 
 #[inline]
-pub(crate) fn is_enabled() -> bool {
+pub fn is_enabled() -> bool {
     ENABLED.get()
 }
 
 #[cold]
-pub(crate) fn report(node: Option<usize>, line: String) {
+pub fn report(node: Option<usize>, line: String) {
     NARRATOR.with_borrow_mut(|narrator| {
         let Some(Narrator { reader, states }) = narrator else { return };
         if line.starts_with(NEW_RUN) {

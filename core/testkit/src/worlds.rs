@@ -3,9 +3,10 @@
 
 use crate::narration::NEW_RUN;
 use crate::{
-    authentication, auto_compaction, backup, bootstrap, conflicting_entries, corruption_check,
-    discovery, election_timer, keep_alive, large_requests, link, lock, migration, proxy, raft,
-    requests, retries, startup, store, tokens, vote_counting, waiters, wal, watch,
+    authentication, auto_compaction, backup, bootstrap, conflicting_entries, connections,
+    corruption_check, diagnosis, discovery, election_timer, keep_alive, large_requests, link, lock,
+    log_output, migration, proxy, raft, requests, retries, send_windows, slow_uploads, startup,
+    store, tokens, vote_counting, waiters, wal, watch,
 };
 
 /// A randomized test of one component.
@@ -207,6 +208,36 @@ pub const ALL: &[World] = &[
         name: "conflicting entries",
         run: conflicting_entries::world,
         guarantee: "a follower deletes its log from the first entry whose term differs, and nothing else (§5.3)",
+    },
+    World {
+        name: "diagnosis",
+        run: |seed| repeat(seed, 4, diagnosis::world),
+        guarantee: "a diagnosis reports exactly the conditions that members have, and their effect on writes",
+    },
+    World {
+        name: "usage scan",
+        run: store::usage::world,
+        guarantee: "a usage report describes the keyspace at the start of its scan",
+    },
+    World {
+        name: "slow uploads",
+        run: slow_uploads::world,
+        guarantee: "slow uploads complete within the memory limit, and delay no other client",
+    },
+    World {
+        name: "log output",
+        run: log_output::world,
+        guarantee: "each line is written in order or reported as dropped, and no request line is dropped",
+    },
+    World {
+        name: "connection limits",
+        run: connections::world,
+        guarantee: "connections stay within their share, and silent ones never lock out a peer",
+    },
+    World {
+        name: "send windows",
+        run: send_windows::world,
+        guarantee: "a response that only waits its turn on a connection is not stalled",
     },
 ];
 

@@ -1,90 +1,17 @@
-//! The usage scan, against a model that groups and sorts all keys at once.
-
-use std::collections::BTreeMap;
+//! The usage scan.
 
 use quorate_core::random::Random;
-use quorate_core::store::{
-    Store, Usage, UsageEntry, UsageOrder, UsageQuery, UsageReport, UsageScan,
-};
+use quorate_core::store::{UsageEntry, UsageOrder, UsageQuery, UsageScan};
 use quorate_testkit::store::harness::Node;
-
-/// Returns the report, and the number of steps that it took.
-fn scan(store: &Store, query: &UsageQuery, budget: usize) -> (UsageReport, usize) {
-    let mut scan = UsageScan::new(query.clone());
-    (1..).find_map(|steps| Some((scan.step(store, budget)?, steps))).unwrap()
-}
+use quorate_testkit::store::usage::{change, scan, world};
 
 fn everything() -> UsageQuery {
     UsageQuery::new(Vec::new())
 }
 
-fn bytes(usage: Usage) -> u64 {
-    usage.live_bytes + usage.history_bytes
-}
-
-fn sizes(entries: &[UsageEntry]) -> Vec<(String, u64)> {
-    let size = |it: &UsageEntry| (String::from_utf8(it.name.clone()).unwrap(), bytes(it.usage));
-    entries.iter().map(size).collect()
-}
-
-fn draw(random: &mut Random, below: usize) -> usize {
-    random.below(below as u64) as usize
-}
-
-fn random_key(random: &mut Random) -> String {
-    (0..=draw(random, 6)).map(|_| ['/', '-', 'a', 'b'][draw(random, 4)]).collect()
-}
-
-/// Writes or deletes a key. Returns it with the growth of the store.
-fn change(node: &mut Node, random: &mut Random) -> (String, u64) {
-    let (key, before) = (random_key(random), node.store.size_in_use());
-    if draw(random, 4) == 0 {
-        node.delete(&key, "");
-    } else {
-        node.put(&key, &"v".repeat(draw(random, 300)));
-    }
-    (key, node.store.size_in_use() - before)
-}
-
-fn group(key: &str, prefix: &str, depth: usize) -> String {
-    let rest = &key[prefix.len()..];
-    let (root, rest) = rest.strip_prefix('/').map_or(("", rest), |rest| ("/", rest));
-    let segments = rest.split_inclusive('/').filter(|it| it.ends_with('/')).take(depth);
-    [prefix, root].into_iter().chain(segments).collect()
-}
-
-fn largest(sizes: BTreeMap<String, u64>, top: usize) -> Vec<(String, u64)> {
-    let mut sizes: Vec<_> = sizes.into_iter().filter(|(_, size)| *size > 0).collect();
-    sizes.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
-    sizes.truncate(top);
-    sizes
-}
-
 #[test]
 fn every_budget_gives_the_ranking_of_the_model() {
-    for seed in 0..40 {
-        let (mut node, mut random) = (Node::new(), Random::new(seed));
-        let mut keys = BTreeMap::<String, u64>::new();
-        for _ in 0..600 {
-            let (key, growth) = change(&mut node, &mut random);
-            *keys.entry(key).or_default() += growth;
-        }
-        let prefix = ["", "/", "a", "/a/"][draw(&mut random, 4)];
-        let mut query = UsageQuery::new(prefix.into());
-        (query.depth, query.top) = (draw(&mut random, 4), [0, 3, 1000][draw(&mut random, 3)]);
-        keys.retain(|key, _| key.starts_with(prefix));
-        let mut groups = BTreeMap::<String, u64>::new();
-        for (key, size) in &keys {
-            *groups.entry(group(key, prefix, query.depth)).or_default() += size;
-        }
-        let total: u64 = keys.values().sum();
-        let expected = (total, largest(groups, query.top), largest(keys, query.top));
-        for budget in [0, 1, 7, usize::MAX] {
-            let (report, _) = scan(&node.store, &query, budget);
-            let found = (bytes(report.total), sizes(&report.prefixes), sizes(&report.keys));
-            assert_eq!(found, expected, "seed {seed}, budget {budget}");
-        }
-    }
+    (0..200).for_each(world);
 }
 
 #[test]

@@ -17,9 +17,9 @@ use crate::base::bug::{Bug, bug_variable};
 use crate::base::shell::quote;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::watchdog::Limits;
-use crate::base::{panics, watchdog};
+use crate::base::{audits, panics, watchdog};
 use crate::plan::Plan;
-use crate::run::startup::StartupPlan;
+use crate::run::startup::{StartupPlan, live_copies};
 use crate::run::{Narrator, has_small_worlds};
 
 /// A model world describes its setup in its first steps.
@@ -55,7 +55,7 @@ pub fn try_small_worlds(seed: u64) -> Result<(), Violation> {
 
 impl SmallWorld {
     fn models() -> impl Iterator<Item = Self> {
-        worlds::ALL.iter().copied().map(Self::Model)
+        worlds::ALL.iter().copied().chain([live_copies::WORLD]).map(Self::Model)
     }
 
     fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
@@ -95,6 +95,7 @@ impl SmallWorld {
 
     /// Like [`Self::run`], but the error is only what the world observed.
     fn check(self, seed: u64, mut reader: Option<Narrator>) -> Result<(), Violation> {
+        audits::enable();
         match self {
             Self::Model(world) => panics::catch_assertion(|| match reader {
                 Some(reader) => with_reader(reader, || (world.run)(seed)),

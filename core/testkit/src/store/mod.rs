@@ -10,4 +10,5 @@ pub mod leases;
 pub mod many_keys;
 pub mod memory;
 pub mod model;
+pub mod usage;
 pub mod v2;

@@ -21,8 +21,8 @@ mod cluster;
 mod connections;
 mod copies;
 mod generator;
-#[cfg(test)]
-mod live_copies;
+#[cfg(not(target_family = "wasm"))]
+pub(super) mod live_copies;
 mod lost_backend;
 mod machine;
 mod member;
