@@ -1,6 +1,8 @@
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{fs, io, io::Write as _, thread};
+use std::sync::LazyLock;
+use std::{env, fs, io, io::Write as _, thread};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -60,9 +62,8 @@ impl Student {
 
     /// Runs a shell command, in which `quorate-lab` is the binary under test.
     pub(crate) fn shell(&self, line: &str) -> Output {
-        let path = format!("{}:{}", Path::new(LAB).parent().unwrap().display(), env_path());
         let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(self.0.path()).env("PATH", path);
+        command.args(["-c", line]).current_dir(self.0.path()).env("PATH", &*PATH);
         let output = command.env_remove("QUORATE_LAB_COMMAND").output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         Output { code: output.status.code().unwrap(), text }
@@ -80,9 +81,15 @@ impl Student {
     }
 }
 
-fn env_path() -> String {
-    std::env::var("PATH").unwrap_or_default()
-}
+/// Finds the binary under test, and Python's own binary before any wrapper. A run starts thousands of
+/// processes, and the wrapper of a version manager doubles the cost of each start.
+static PATH: LazyLock<OsString> = LazyLock::new(|| {
+    let python = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output();
+    let python = python.map(|output| String::from_utf8(output.stdout).unwrap()).unwrap_or_default();
+    let programs = [Path::new(LAB), Path::new(python.trim())];
+    let first = programs.into_iter().filter_map(Path::parent).map(Path::to_path_buf);
+    env::join_paths(first.chain(env::split_paths(&env::var_os("PATH").unwrap()))).unwrap()
+});
 
 impl Output {
     #[track_caller]
