@@ -21,6 +21,8 @@ const TIMEOUT: u64 = 400;
 pub(super) struct Fork {
     pub cluster: Cluster,
     pub random: Random,
+    /// Whether the run has met the situation that its scenario can only make likely.
+    pub is_on_target: bool,
 }
 
 impl Fork {
@@ -29,7 +31,7 @@ impl Fork {
         let plan = StartupPlan { seed, members: MEMBERS, steps: vec![] };
         let reader: Narrator = Box::new(|line| narrate!("{line}"));
         let cluster = Cluster::new(&plan, narration::is_enabled().then_some(reader));
-        let mut fork = Self { cluster, random: Random::new(seed) };
+        let mut fork = Self { cluster, random: Random::new(seed), is_on_target: false };
         for at in 0..MEMBERS {
             let machine = &mut fork.cluster.machines[at];
             machine.flags = Flags::bootstrap(MEMBERS);
@@ -37,7 +39,7 @@ impl Fork {
             fork.start(at);
         }
         fork.pass(150);
-        fork.wait_for_leader();
+        assert!(fork.leader().is_some(), "the new cluster has no leader");
         fork
     }
 

@@ -161,6 +161,7 @@ fn restart_beside(fork: &mut Fork) {
     fork.pass(100);
     fork.start(late);
     fork.pass(30);
+    assert!(fork.cluster.machines[late].member().is_some(), "n{} has exited already", late + 1);
     let peer = fork.any_peer(late);
     fork.start(peer);
     fork.expect_only_exit(late);
@@ -174,7 +175,7 @@ fn won_election(fork: &mut Fork) {
     fork.partition(former);
     fork.pass(60);
     fork.start(late);
-    fork.pass_between(20, 80);
+    fork.is_on_target = fork.wait_for_leader() == late;
     fork.heal();
     fork.expect_only_exit(late);
 }
@@ -197,6 +198,7 @@ fn forgotten_start(fork: &mut Fork) {
     if fork.leader() != Some(leader) {
         return;
     }
+    fork.is_on_target = true;
     fork.start(witness);
     fork.pass(300);
     for (from, to) in [(witness, restored), (restored, witness)] {
@@ -211,6 +213,8 @@ fn lost_entries(fork: &mut Fork) {
     fork.pass(40);
     fork.restore(follower, copy);
     fork.start(follower);
+    fork.pass(100);
+    assert_eq!(fork.exited(), [follower], "the members that have exited");
     fork.expect_only_exit(follower);
 }
 
@@ -241,6 +245,7 @@ fn any_copies(fork: &mut Fork) {
     }
     fork.pass(200);
     assert!(fork.exited().len() < MEMBERS, "every member has exited");
+    fork.is_on_target = !fork.exited().is_empty();
     let Some(leader) = fork.leader() else { return };
     let put = PutRequest { key: "last".into(), ..Default::default() };
     fork.member(leader).propose(Action::Put(put));
@@ -248,5 +253,26 @@ fn any_copies(fork: &mut Fork) {
     for (at, machine) in fork.cluster.machines.iter().enumerate() {
         let follows = machine.member().is_none_or(|it| contains(&it.store, &"last".into()));
         assert!(follows, "n{} runs, but has not applied the leader's write", at + 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn runs_on_target(scenario: fn(&mut Fork), trailing_entries: u64, seeds: u64) -> usize {
+        let is_on_target = |seed: &u64| {
+            let mut fork = Fork::bootstrap(&mut Random::new(*seed), trailing_entries);
+            scenario(&mut fork);
+            fork.is_on_target
+        };
+        (0..seeds).filter(is_on_target).count()
+    }
+
+    #[test]
+    fn scenarios_often_meet_their_targets() {
+        assert!(runs_on_target(won_election, LONG_TAIL, 20) > 10);
+        assert!(runs_on_target(forgotten_start, LONG_TAIL, 20) > 10);
+        assert!(runs_on_target(any_copies, SHORT_TAIL, 150) > 20);
     }
 }
