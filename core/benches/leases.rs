@@ -7,10 +7,11 @@
 use std::time::Instant;
 
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
+use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
-use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
-use quorate_core::types::{LeaseId, Seconds};
-use quorate_testkit::single_member::SingleMember;
+use quorate_core::request::Request;
+use quorate_core::types::LeaseId;
+use quorate_testkit::single_member::{SingleMember, propose};
 
 const LEASES: i64 = 100_000;
 
@@ -20,8 +21,7 @@ fn main() {
     time("100,000 grants", || {
         in_batches(&mut member, 1000, |member, id| {
             let grant = LeaseGrantRequest { id, ttl: 60 + id % 60 };
-            member
-                .call(|id| request::lease_grant(id, grant, Seconds(2), MAX_REQUEST_BYTES).unwrap())
+            member.call(|id| propose(id, Action::LeaseGrant(grant)).unwrap())
         });
     });
     assert_eq!(member.store.leases().count(), 100_000);

@@ -96,10 +96,10 @@ fn main() {
         loop {
             match store.range_records(&all(), cursor.take(), 1000).unwrap() {
                 Step::More(more) => cursor = Some(more),
-                Step::Done(mut found) => {
+                Step::Done(found) => {
                     let header = ResponseHeader::default();
                     bytes.reserve(found.encoded_len(Some(header)));
-                    found.take_part(Some(header), usize::MAX, &mut bytes);
+                    found.encode(Some(header), &mut bytes);
                     return bytes.len();
                 }
             }

@@ -69,11 +69,6 @@ impl Configuration {
     pub fn is_quorum(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
         Quorum::is_quorum(self, agrees)
     }
-
-    /// Returns the highest value that a quorum has reached.
-    pub fn agreed<T: Ord + Copy>(&self, value: impl Fn(NodeId) -> T) -> T {
-        self.quorum_index(value)
-    }
 }
 
 impl Quorum for Configuration {

@@ -17,10 +17,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use crate::api::etcdserverpb::{
-    self, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
-    RangeRequest, TxnRequest,
-};
+use crate::api::etcdserverpb::{self, LeaseGrantRequest, PutRequest, RangeRequest};
 use crate::api::v2_path;
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
@@ -84,10 +81,6 @@ impl RequestLimits {
     #[must_use]
     pub const fn message_bytes(&self) -> usize {
         self.bytes + Self::OVERHEAD
-    }
-
-    const fn of_bytes(bytes: usize) -> Self {
-        Self { bytes, ..Self::USUAL }
     }
 }
 
@@ -164,7 +157,7 @@ pub(crate) fn command_at(
     level: FeatureLevel,
 ) -> Result<Request, RequestError> {
     match action {
-        Action::LeaseGrant(grant) => lease_grant(origin, grant, floor, limits.bytes),
+        Action::LeaseGrant(grant) => lease_grant(origin, grant, floor, limits),
         Action::Publish(publish) => {
             let publish = Publish { id: origin.id.member.0, ..publish };
             propose(origin, Action::Publish(publish), limits)
@@ -173,45 +166,20 @@ pub(crate) fn command_at(
     }
 }
 
-/// Checks a put and encodes it as the command of `id`. `limit` is the maximum length of the encoded
-/// command in bytes.
-pub fn put(id: impl Into<Origin>, put: PutRequest, limit: usize) -> Result<Request, RequestError> {
-    propose(id, Action::Put(put), RequestLimits::of_bytes(limit))
-}
-
-/// Checks a delete and encodes it as the command of `id`.
-pub fn delete_range(
-    id: impl Into<Origin>,
-    delete: DeleteRangeRequest,
-    limit: usize,
-) -> Result<Request, RequestError> {
-    propose(id, Action::DeleteRange(delete), RequestLimits::of_bytes(limit))
-}
-
-/// Checks a grant and encodes it as the command of `id`. Whatever must be equal on all members is
+/// Checks a grant and encodes it as a command. Whatever must be equal on all members is
 /// chosen here, before the proposal: a lease id if the client gave none (LE-1), and a TTL of at
 /// least `floor` (LE-2).
-pub fn lease_grant(
-    id: impl Into<Origin>,
+fn lease_grant(
+    origin: Origin,
     mut grant: LeaseGrantRequest,
     floor: Seconds,
-    limit: usize,
+    limits: RequestLimits,
 ) -> Result<Request, RequestError> {
-    let origin = id.into();
     if grant.id == 0 {
         grant.id = fresh_lease(origin.id).0;
     }
     grant.ttl = grant.ttl.max(floor.0);
-    propose(origin, Action::LeaseGrant(grant), RequestLimits::of_bytes(limit))
-}
-
-/// Encodes a revoke as the command of `id`.
-pub fn lease_revoke(
-    id: impl Into<Origin>,
-    revoke: LeaseRevokeRequest,
-    limit: usize,
-) -> Result<Request, RequestError> {
-    propose(id, Action::LeaseRevoke(revoke), RequestLimits::of_bytes(limit))
+    propose(origin, Action::LeaseGrant(grant), limits)
 }
 
 /// Derives a positive lease ID by hashing the request ID. Two requests collide with a probability
@@ -220,21 +188,6 @@ fn fresh_lease(id: RequestId) -> LeaseId {
     let mut digest = Digest::new(0);
     [id.member.0, id.boot, id.n].into_iter().for_each(|word| digest.word(word));
     LeaseId((digest.finish() >> 1).max(1).cast_signed())
-}
-
-/// Checks a transaction and encodes it as the command of `id`. One that only reads does not need
-/// the log ([`txn_kind`]).
-pub fn txn(id: impl Into<Origin>, txn: TxnRequest, limit: usize) -> Result<Request, RequestError> {
-    propose(id, Action::Txn(txn), RequestLimits::of_bytes(limit))
-}
-
-/// Encodes a compaction as the command of `id`.
-pub fn compact(
-    id: impl Into<Origin>,
-    compaction: CompactionRequest,
-    limit: usize,
-) -> Result<Request, RequestError> {
-    propose(id, Action::Compact(compaction), RequestLimits::of_bytes(limit))
 }
 
 /// Encodes the first command of a new cluster's log. It is identical on all initial members, and

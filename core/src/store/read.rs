@@ -72,16 +72,6 @@ impl Store {
         self.keyspace.hash(revision, cursor, budget, &mut Values::default())
     }
 
-    /// Hashes every record that this member stores (MA-6), those below the compact revision
-    /// included: so members may differ until their removal is finished.
-    pub fn hash_stored(
-        &self,
-        cursor: Option<HashCursor>,
-        budget: usize,
-    ) -> Result<HashStep, RequestError> {
-        self.keyspace.hash_stored(cursor, budget, &mut Values::default())
-    }
-
     /// Returns the changes of the main revisions `from..=to`, in order. Each has its previous
     /// key-value, unless it is a creation or the previous revision is compacted (WA-9). It stops
     /// after the main revision in which it reaches `budget` changes, and never splits one.

@@ -1,12 +1,14 @@
 //! A newly bootstrapped member, with its WAL and store.
 
 use bytes::Bytes;
+use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::Member as MemberInfo;
+use quorate_core::api::wire::command::Action;
 use quorate_core::member::{Config, Input, Member, Output};
 use quorate_core::raft::{self, Entry};
-use quorate_core::request::{self, Request};
+use quorate_core::request::{self, Request, RequestLimits};
 use quorate_core::store::Store;
-use quorate_core::types::{ClusterId, Index, NodeId, RequestId, Term, Ticks};
+use quorate_core::types::{ClusterId, Index, NodeId, RequestId, Seconds, Term, Ticks};
 use quorate_core::wal::{self, FileOp, Found, Identity, Layout, ReadDisk, Wal};
 
 const LAYOUT: Layout = Layout { segment_size: 64 << 20 };
@@ -95,6 +97,11 @@ impl SingleMember {
         let id = id(self.calls);
         Input::Request(id, request(id))
     }
+}
+
+/// Validates a command, with the default limits.
+pub fn propose(id: RequestId, action: Action) -> Result<Request, RequestError> {
+    request::command(id.into(), action, Seconds(2), RequestLimits::USUAL)
 }
 
 /// Returns the ID of this member's `n`th request.

@@ -25,6 +25,7 @@ use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{
     Index, LeaseCounts, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term,
 };
+use quorate_testkit::single_member::propose;
 use quorate_testkit::store::harness::Node;
 
 /// A ready member of a healthy cluster.
@@ -48,7 +49,7 @@ fn store(keys: &[&str]) -> Store {
 fn put(store: &mut Store, key: &str) {
     let index = store.applied().index.next();
     let put = PutRequest { key: key.to_owned().into(), ..Default::default() };
-    let command = match request::put(id(index.0), put, MAX_REQUEST_BYTES).unwrap() {
+    let command = match propose(id(index.0), Action::Put(put)).unwrap() {
         ConsensusRequest::Propose(command) => command,
         other => panic!("a put became {other:?}"),
     };

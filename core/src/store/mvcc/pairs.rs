@@ -153,22 +153,22 @@ impl Pairs {
         self.deferred.as_mut()?.pin.take()
     }
 
-    /// Replaces references with their records, until their `cost` would exceed `budget`. Returns
+    /// Replaces references with their records, until their load cost would exceed `budget`. Returns
     /// that cost, which is zero if `values` must load them first.
     pub(crate) fn fill(
         &mut self,
         space: &KeySpace,
-        (budget, cost): (usize, fn(&Stored) -> usize),
+        budget: usize,
         values: &mut Values,
     ) -> Result<usize, RequestError> {
         let Some(deferred) = &mut self.deferred else { return Ok(0) };
         let (mut next, mut spent) = (Vec::new(), 0);
         for reference in &deferred.references {
             let stored = space.referenced(*reference)?;
-            if spent + cost(stored) > budget && !next.is_empty() {
+            if spent + stored.load_cost() > budget && !next.is_empty() {
                 break;
             }
-            spent += cost(stored);
+            spent += stored.load_cost();
             next.push((reference.at(), stored));
         }
         if space.fetch_for_client(&next, values).is_pending() {

@@ -285,7 +285,7 @@ impl KeySpace {
             if *budget == 0 || values.is_waiting() {
                 return Ok(false);
             }
-            let cost = pairs.fill(self, (MAX_LOAD_COST.min(*budget), Stored::load_cost), values)?;
+            let cost = pairs.fill(self, MAX_LOAD_COST.min(*budget), values)?;
             *budget = budget.saturating_sub(cost);
         }
         Ok(true)

@@ -6,9 +6,7 @@
 //!                             a record, byte for byte (`record.rs`)
 //! ```
 //!
-//! A record is already an encoded `KeyValue`, so a response needs no decoding or re-encoding. The
-//! result releases each record as it is written out, because dropping a million references at the
-//! end would block the thread for 100 ms.
+//! A record is already an encoded `KeyValue`, so a response needs no decoding or re-encoding.
 
 use alloc::vec::Vec;
 
@@ -17,11 +15,10 @@ use prost::Message;
 
 use super::pairs::{Pairs, encode_field, sending_memory};
 use super::record::Record;
-use super::{LazyMessage, Pin, Scope, Stored, Values};
+use super::{LazyMessage, Scope};
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::api::mvccpb::KeyValue;
-use crate::api::{RequestError, field_len, short_header};
-use crate::store::Store;
+use crate::api::short_header;
 
 /// The protobuf tag of `RangeResponse.kvs` (field 2).
 const PAIR: u8 = 0x12;
@@ -29,7 +26,7 @@ const PAIR: u8 = 0x12;
 /// The maximum number of records that a response claims one by one, which takes a copy and a sort.
 const MAX_EXACT_CLAIM: usize = 16_384;
 
-/// A response with key-values that can be encoded incrementally.
+/// A response whose key-values are encoded by copying their records.
 pub trait InParts {
     /// Returns the header revision.
     fn revision(&self) -> i64;
@@ -40,43 +37,14 @@ pub trait InParts {
     /// Returns the encoded length with `header`. In a stream, only the last page has a header.
     fn encoded_len(&self, header: Option<ResponseHeader>) -> usize;
 
-    /// Encodes and releases about `max` bytes of key-values, and at least one. Pass `header` for
-    /// the first part only. Returns whether this was the last part.
+    /// Writes the standard protobuf encoding with `header`.
     ///
-    /// The concatenated parts equal the standard protobuf encoding.
-    fn take_part(
-        &mut self,
-        header: Option<ResponseHeader>,
-        max: usize,
-        out: &mut impl BufMut,
-    ) -> bool;
+    /// # Panics
+    /// If a value is not loaded.
+    fn encode(&self, header: Option<ResponseHeader>, out: &mut impl BufMut);
 
     /// Estimates the bytes that the response holds and does not share with the store.
-    fn memory(&self) -> usize {
-        0
-    }
-
-    /// Whether [`Self::fill`] must precede the next part. See [`Values::streaming_after`].
-    fn needs_values(&self) -> bool {
-        false
-    }
-
-    /// Adds about `max` bytes of the key-values that were left in the store, unless `values` must
-    /// load them first. Returns whether any remain. Fails if compaction has removed one.
-    fn fill(
-        &mut self,
-        _store: &Store,
-        _max: usize,
-        _values: &mut Values,
-    ) -> Result<bool, RequestError> {
-        Ok(false)
-    }
-
-    /// Takes the guard that protects those key-values from compaction, so that the driver can limit
-    /// how long a slow client holds it.
-    fn take_pin(&mut self) -> Option<Pin> {
-        None
-    }
+    fn memory(&self) -> usize;
 }
 
 /// The result of a range read.
@@ -95,7 +63,7 @@ impl Found {
     /// Builds the response message, with only the revision in its header.
     #[must_use]
     pub fn response(&self) -> RangeResponse {
-        assert!(!self.pairs.has_deferred(), "a streamed result must be filled first");
+        assert!(!self.pairs.has_deferred(), "a streamed result has no values");
         let kvs = self.pairs.records().iter().map(Record::key_value).collect();
         let header = short_header(self.revision);
         RangeResponse { header, kvs, more: self.more, count: self.count }
@@ -185,52 +153,17 @@ impl InParts for Found {
         front.encoded_len() + self.pairs.bytes() + back.encoded_len()
     }
 
-    fn take_part(
-        &mut self,
-        header: Option<ResponseHeader>,
-        max: usize,
-        out: &mut impl BufMut,
-    ) -> bool {
+    fn encode(&self, header: Option<ResponseHeader>, out: &mut impl BufMut) {
+        assert!(self.is_loaded(), "a streamed result is encoded as a lazy message");
         let (front, back) = self.frame(header);
         front.encode_raw(out);
-        let mut capacity = max;
-        while let Some(record) = self.pairs.pop_front() {
-            capacity = capacity.saturating_sub(encoded_pair_len(&record));
-            encode_field(PAIR, &record, out);
-            if self.pairs.records().front().is_some_and(|next| encoded_pair_len(next) > capacity) {
-                return false;
-            }
-        }
-        if self.pairs.has_deferred() {
-            return false;
+        for record in self.pairs.records() {
+            encode_field(PAIR, record, out);
         }
         back.encode_raw(out);
-        true
     }
 
     fn memory(&self) -> usize {
         self.pairs.memory()
     }
-
-    fn needs_values(&self) -> bool {
-        self.pairs.records().is_empty() && self.pairs.has_deferred()
-    }
-
-    fn fill(
-        &mut self,
-        store: &Store,
-        max: usize,
-        values: &mut Values,
-    ) -> Result<bool, RequestError> {
-        self.pairs.fill(&store.keyspace, (max, |it: &Stored| field_len(it.len())), values)?;
-        Ok(self.pairs.has_deferred())
-    }
-
-    fn take_pin(&mut self) -> Option<Pin> {
-        self.pairs.take_pin()
-    }
-}
-
-fn encoded_pair_len(record: &Record) -> usize {
-    field_len(record.as_ref().len())
 }

@@ -6,23 +6,20 @@
 //!                                               1: a range (`range_result.rs`)
 //! ```
 //!
-//! Each range is encoded incrementally, with only the revision in its header, so a large range
+//! Each range has only the revision in its header. It is encoded from its records, so a large range
 //! costs no more inside a transaction than outside.
 
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::mem;
 
 use bytes::BufMut;
 use prost::Message;
 use prost::encoding::encode_varint;
 
 use super::range_result::{Found, InParts};
-use super::{LazyMessage, Pin, Values, sending_memory};
+use super::{LazyMessage, sending_memory};
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
-use crate::api::{RequestError, field_len, short_header};
-use crate::store::Store;
+use crate::api::{field_len, short_header};
 
 /// The protobuf tag of `TxnResponse.responses` (field 3).
 const OPERATION: u8 = 0x1a;
@@ -35,15 +32,13 @@ pub struct FoundTxn {
     /// Contains only the revision until the router fills in the rest.
     pub header: Option<ResponseHeader>,
     succeeded: bool,
-    ranges: VecDeque<Found>,
-    /// Whether the first range is partly encoded.
-    is_within_range: bool,
+    ranges: Vec<Found>,
 }
 
 impl FoundTxn {
     pub(super) fn new(revision: i64, succeeded: bool, ranges: Vec<Found>) -> Self {
         let header = short_header(revision);
-        Self { header, succeeded, ranges: ranges.into(), is_within_range: false }
+        Self { header, succeeded, ranges }
     }
 
     /// Returns the number of range results.
@@ -71,7 +66,7 @@ impl FoundTxn {
         };
         let (header, succeeded) = (response.header, response.succeeded);
         let ranges = response.responses.iter().map(range).collect();
-        Self { header, succeeded, ranges, is_within_range: false }
+        Self { header, succeeded, ranges }
     }
 
     /// See [`Found::is_loaded`].
@@ -118,59 +113,20 @@ impl InParts for FoundTxn {
         self.front(header).encoded_len() + self.ranges.iter().map(operation).sum::<usize>()
     }
 
-    fn take_part(
-        &mut self,
-        header: Option<ResponseHeader>,
-        max: usize,
-        out: &mut impl BufMut,
-    ) -> bool {
-        if header.is_some() {
-            self.front(header).encode_raw(out);
-        }
-        let mut capacity = max;
-        while let Some(range) = self.ranges.front_mut() {
-            let begins = !mem::replace(&mut self.is_within_range, true);
-            let header = short_header(range.revision).filter(|_| begins);
+    fn encode(&self, header: Option<ResponseHeader>, out: &mut impl BufMut) {
+        self.front(header).encode_raw(out);
+        for range in &self.ranges {
+            let header = short_header(range.revision);
             let length = range.encoded_len(header);
-            if begins {
-                out.put_u8(OPERATION);
-                encode_varint(field_len(length) as u64, out);
-                out.put_u8(RANGE);
-                encode_varint(length as u64, out);
-            }
-            if !range.take_part(header, capacity, out) {
-                return false;
-            }
-            self.ranges.pop_front();
-            self.is_within_range = false;
-            capacity = capacity.saturating_sub(length);
-            if capacity == 0 {
-                break;
-            }
+            out.put_u8(OPERATION);
+            encode_varint(field_len(length) as u64, out);
+            out.put_u8(RANGE);
+            encode_varint(length as u64, out);
+            range.encode(header, out);
         }
-        self.ranges.is_empty()
     }
 
     fn memory(&self) -> usize {
         self.ranges.iter().map(Found::memory).sum()
-    }
-
-    fn needs_values(&self) -> bool {
-        self.ranges.front().is_some_and(Found::needs_values)
-    }
-
-    fn fill(
-        &mut self,
-        store: &Store,
-        max: usize,
-        values: &mut Values,
-    ) -> Result<bool, RequestError> {
-        let mut unfilled = self.ranges.iter_mut().filter(|range| range.pairs.has_deferred());
-        let Some(first) = unfilled.next() else { return Ok(false) };
-        Ok(first.fill(store, max, values)? || unfilled.next().is_some())
-    }
-
-    fn take_pin(&mut self) -> Option<Pin> {
-        self.ranges.iter_mut().filter_map(Found::take_pin).reduce(Pin::join)
     }
 }

@@ -109,7 +109,7 @@ impl Values {
     }
 
     /// Lets a range hold at most `bytes` of values. The others are loaded while the response is
-    /// sent, by a [`LazyMessage`](super::LazyMessage) or [`InParts::fill`](super::InParts::fill).
+    /// sent, by a [`LazyMessage`](super::LazyMessage).
     #[must_use]
     pub fn streaming_after(self, bytes: u32) -> Self {
         Self { hold: Hold::Small(bytes), ..self }

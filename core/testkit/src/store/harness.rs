@@ -220,21 +220,13 @@ pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeRes
     };
     let header = ResponseHeader { revision: found.revision(), member_id: 7, ..Default::default() };
     let expected = RangeResponse { header: Some(header), ..response.clone() };
-    expect_eq!(
-        encode(found, Some(header), usize::MAX),
-        expected.encode_to_vec(),
-        "the encoded response"
-    );
+    expect_eq!(encode(&found, Some(header)), expected.encode_to_vec(), "the encoded response");
 }
 
-/// Concatenates all parts of a response, and checks its announced length.
-fn encode(
-    mut found: impl InParts,
-    mut header: Option<ResponseHeader>,
-    max_bytes: usize,
-) -> Vec<u8> {
+/// Encodes a response, and checks its announced length.
+fn encode(found: &impl InParts, header: Option<ResponseHeader>) -> Vec<u8> {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
-    while !found.take_part(header.take(), max_bytes, &mut bytes) {}
+    found.encode(header, &mut bytes);
     expect_eq!(bytes.len(), length, "the encoded length");
     bytes
 }
@@ -249,13 +241,8 @@ pub fn read_txn(
         match store.read_txn(request, cursor, budget)? {
             TxnStep::Done(found) => {
                 let response = found.response();
-                for max_bytes in [0, 40, usize::MAX] {
-                    expect_eq!(
-                        encode(found.clone(), found.header, max_bytes),
-                        response.encode_to_vec(),
-                        "the response that is encoded in chunks"
-                    );
-                }
+                let encoded = encode(&found, found.header);
+                expect_eq!(encoded, response.encode_to_vec(), "the encoded response");
                 return Ok(response);
             }
             TxnStep::More(more) => cursor = Some(more),

@@ -2,10 +2,11 @@
 
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
+use quorate_core::api::wire::command::Action;
 use quorate_core::member::{Input, Output};
-use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
+use quorate_core::request::Request;
 use quorate_core::types::{LeaseId, LeaseLife, Seconds, Ticks};
-use quorate_testkit::single_member::{SingleMember, id};
+use quorate_testkit::single_member::{SingleMember, id, propose};
 
 /// Starts the first of `voters` members. A sole voter becomes leader.
 fn started(voters: u64) -> SingleMember {
@@ -16,7 +17,7 @@ fn started(voters: u64) -> SingleMember {
 
 fn grant(node: &mut SingleMember, id: i64, ttl: i64) -> Input {
     let grant = LeaseGrantRequest { id, ttl };
-    node.call(|id| request::lease_grant(id, grant, Seconds(2), MAX_REQUEST_BYTES).unwrap())
+    node.call(|id| propose(id, Action::LeaseGrant(grant)).unwrap())
 }
 
 fn renew(node: &mut SingleMember, id: i64) -> Input {

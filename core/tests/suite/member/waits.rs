@@ -4,10 +4,12 @@
 use bytes::Bytes;
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::PutRequest;
+use quorate_core::api::wire::command::Action;
 use quorate_core::member::{Input, Output};
-use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
+use quorate_core::request::{self, Request, RequestLimits};
+use quorate_core::types::Seconds;
 use quorate_core::types::{Index, Ticks};
-use quorate_testkit::single_member::{SingleMember, id};
+use quorate_testkit::single_member::{SingleMember, id, propose};
 
 #[test]
 fn only_a_read_makes_a_leader_wait_for_the_store() {
@@ -18,7 +20,7 @@ fn only_a_read_makes_a_leader_wait_for_the_store() {
     assert!(!node.member.awaits_store());
 
     let put = PutRequest { key: "key".into(), ..Default::default() };
-    let put = node.call(|id| request::put(id, put, MAX_REQUEST_BYTES).unwrap());
+    let put = node.call(|id| propose(id, Action::Put(put)).unwrap());
     node.handle([put]);
     assert_eq!(node.committed.len(), 1, "it is committed");
     assert!(!node.member.awaits_store(), "the store responds to a put");
@@ -39,7 +41,7 @@ fn a_few_large_entries_trigger_log_truncation() {
     let mut put = |bytes: usize| {
         let value = vec![0; bytes].into();
         let put = PutRequest { key: "key".into(), value, ..Default::default() };
-        let put = node.call(|id| request::put(id, put, MAX_REQUEST_BYTES).unwrap());
+        let put = node.call(|id| propose(id, Action::Put(put)).unwrap());
         node.run([put]);
         let stored = node.store.applied().index;
         node.run([Input::Stored(stored)]);
@@ -56,7 +58,7 @@ fn an_old_command_is_freed_before_the_store_is_durable() {
     node.pass(1000);
     let mut put = || {
         let put = PutRequest { key: "key".into(), ..Default::default() };
-        let put = node.call(|id| request::put(id, put, MAX_REQUEST_BYTES).unwrap());
+        let put = node.call(|id| propose(id, Action::Put(put)).unwrap());
         let Input::Request(_, Request::Propose(command)) = &put else { panic!("{put:?}") };
         let command = command.clone();
         node.run([put]);
@@ -105,7 +107,8 @@ fn proposals_waiting_for_a_leader_are_bounded_and_time_out() {
 /// Returns how many 32 MiB puts a member accepts while none is persisted.
 fn large_puts_accepted(node: &mut SingleMember) -> usize {
     let put = PutRequest { value: vec![0; 32 << 20].into(), ..Default::default() };
-    let put = request::put(id(1), PutRequest { key: "key".into(), ..put }, usize::MAX).unwrap();
+    let put = Action::Put(PutRequest { key: "key".into(), ..put });
+    let put = request::command(id(1).into(), put, Seconds(2), RequestLimits::LARGEST).unwrap();
     let mut is_accepted = || {
         let put = node.call(|_| put.clone());
         let mut outputs = Vec::new();

@@ -21,15 +21,17 @@ use quorate_core::api::etcdserverpb::{
     self, DeleteRangeRequest, PutRequest, RequestOp, ResponseHeader, TxnRequest, request_op,
 };
 use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::wire::command::Action;
 use quorate_core::api::{RequestError, Response};
 use quorate_core::member::{Config, Input, Member, Output, View};
 use quorate_core::raft::{self, Entry, Envelope};
-use quorate_core::request::{self, MAX_REQUEST_BYTES, Request, RequestOutcome};
+use quorate_core::request::{self, Request, RequestOutcome};
 use quorate_core::router::{WaitLimits, Waiters};
 use quorate_core::snap::SnapshotTask;
 use quorate_core::store::{Held, Row, Step, Store};
 use quorate_core::types::{HardState, Index, LeaseCounts, LeaseId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::{Identity, Receipt, Recovered, Wal, Write};
+use quorate_testkit::single_member::propose;
 
 use super::disk::Disk;
 use super::snapshots::{self, Snapshots};
@@ -358,11 +360,11 @@ impl Node {
         let request = match verb {
             "put" => {
                 let put = PutRequest { key, value: words.bytes()?, ..Default::default() };
-                request::put(id, put, MAX_REQUEST_BYTES)
+                propose(id, Action::Put(put))
             }
             "delete" => {
                 let delete = DeleteRangeRequest { key, ..Default::default() };
-                request::delete_range(id, delete, MAX_REQUEST_BYTES)
+                propose(id, Action::DeleteRange(delete))
             }
             _ => Ok(Request::Read),
         };
@@ -380,7 +382,7 @@ impl Node {
             success.push(RequestOp { request: Some(request_op::Request::RequestPut(put)) });
         }
         let txn = TxnRequest { success, ..Default::default() };
-        let request = request::txn(id, txn, MAX_REQUEST_BYTES);
+        let request = propose(id, Action::Txn(txn));
         Ok(Input::Request(id, request.map_err(|error| error.to_string())?))
     }
 

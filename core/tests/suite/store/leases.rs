@@ -186,12 +186,13 @@ fn a_loaded_store_reports_all_its_leases() {
 
 #[test]
 fn ids_that_the_server_chooses_are_positive_and_differ() {
-    use quorate_core::request::{MAX_REQUEST_BYTES, MAX_TTL, Request, lease_grant};
+    use quorate_core::request::{MAX_TTL, Request};
     use quorate_core::types::{NodeId, RequestId};
+    use quorate_testkit::single_member::propose;
     let chosen = |member, boot, n| {
         let id = RequestId { member: NodeId(member), boot, n };
         let grant = LeaseGrantRequest { id: 0, ttl: 0 };
-        let request = lease_grant(id, grant, Seconds(2), MAX_REQUEST_BYTES).unwrap();
+        let request = propose(id, Action::LeaseGrant(grant)).unwrap();
         let Request::Propose(command) = request else { panic!("a grant is proposed") };
         use prost::Message as _;
         let command = quorate_core::api::wire::Command::decode(command).unwrap();
@@ -210,7 +211,7 @@ fn ids_that_the_server_chooses_are_positive_and_differ() {
     let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
     let longest = |ttl| {
         let grant = LeaseGrantRequest { id: 1, ttl };
-        lease_grant(id, grant, Seconds(2), MAX_REQUEST_BYTES).err()
+        propose(id, Action::LeaseGrant(grant)).err()
     };
     assert_eq!(longest(MAX_TTL.0), None);
     assert_eq!(longest(MAX_TTL.0 + 1), Some(RequestError::LeaseTtlTooLarge));

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_core::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{RequestError, Response};
-use quorate_core::store::{InParts, Step, Store};
+use quorate_core::store::{Step, Store};
 use quorate_core::types::{Index, LogId, Term};
 use quorate_testkit::store::harness::{
     self, Node, all, configuration, delete, entry, keys, one, outcome, publish, put, read,
@@ -252,18 +252,6 @@ fn no_step_sorts_more_keys_than_its_budget() {
         (cursor, steps) = (Some(more), steps + 1);
     }
     assert_eq!(steps, 30, "ten each to read, to sort, and to look up the values");
-}
-
-#[test]
-fn a_response_frees_key_values_as_they_are_encoded() {
-    let node = store_with(&[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")]);
-    let Ok(Step::Done(mut found)) = node.store.range_records(&all(), None, 10) else {
-        panic!("one step")
-    };
-    let (kv_len, mut bytes) = (2 + found.response().kvs[0].encoded_len(), Vec::new());
-    let parts = [0, 2 * kv_len, kv_len]
-        .map(|max_bytes| (found.take_part(None, max_bytes, &mut bytes), found.pairs()));
-    assert_eq!(parts, [(false, 3), (false, 1), (true, 0)]);
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn encode(
 
 /// Encodes the result of a range or a read-only transaction.
 fn encode_found<T: InParts>(
-    mut found: T,
+    found: T,
     header: Option<ResponseHeader>,
     is_streamed: bool,
     into_message: fn(T, Option<ResponseHeader>) -> LazyMessage,
@@ -137,7 +137,7 @@ fn encode_found<T: InParts>(
     let encoded = match is_streamed {
         true => Encoded::Lazy(into_message(found, header)),
         false => Encoded::Whole(unary::encode_with(found.encoded_len(header), |out| {
-            assert!(found.take_part(header, usize::MAX, out), "a small result is loaded");
+            found.encode(header, out);
         })),
     };
     (encoded, FailureMode::Retryable)

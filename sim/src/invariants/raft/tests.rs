@@ -4,12 +4,14 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::api::etcdserverpb::{Member, PutRequest};
 use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, Voters as Changed};
 use quorate_core::member::View;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::Message;
-use quorate_core::request::{MAX_REQUEST_BYTES, Request, bootstrap_command, put};
+use quorate_core::request::{Request, bootstrap_command};
 use quorate_core::types::LeaseCounts;
+use quorate_testkit::single_member::propose;
 
 use quorate_core::raft::RoleKind;
 
@@ -236,9 +238,7 @@ fn detects_request_applied_twice() {
     let mut cluster = Cluster::new();
     let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
     let request = PutRequest { key: Bytes::from("k"), ..PutRequest::default() };
-    let Ok(Request::Propose(command)) = put(id, request, MAX_REQUEST_BYTES) else {
-        panic!("a put")
-    };
+    let Ok(Request::Propose(command)) = propose(id, Action::Put(request)) else { panic!("a put") };
     let twice = [2, 3].map(|index| Entry { command: command.clone(), ..entry(index, 2, "") });
     for member in [0, 1] {
         assert_eq!(cluster.write(member, 2, 1, &twice), Ok(()));

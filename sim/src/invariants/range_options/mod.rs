@@ -70,12 +70,12 @@ impl Checker for RangeOptions {
             Ok(Response::Range(found)) => {
                 let (response, revision) = (found.response(), found.revision());
                 assert_eq!(found.pairs(), response.kvs.len());
-                check_encoded(found, response.header, &response);
+                check_encoded(&found, response.header, &response);
                 (response, revision)
             }
             Ok(Response::Txn(found)) => {
                 let (txn, revision) = (found.response(), found.revision());
-                check_encoded(found, txn.header, &txn);
+                check_encoded(&found, txn.header, &txn);
                 check_compares(cluster, member, &compares, (revision, txn.succeeded))?;
                 let first = txn.responses.into_iter().next().and_then(|it| it.response);
                 let Some(OpResponse::ResponseRange(found)) = first else { return Ok(()) };
@@ -158,16 +158,10 @@ fn check_compares(
     Ok(())
 }
 
-/// Checks that encoding a response in parts, by copying its records, yields the regular encoding.
-fn check_encoded(
-    mut found: impl InParts,
-    mut header: Option<ResponseHeader>,
-    response: &impl Message,
-) {
-    /// Enough bytes for a few key-values.
-    const PART: usize = 64;
+/// Checks that encoding a response by copying its records yields the regular encoding.
+fn check_encoded(found: &impl InParts, header: Option<ResponseHeader>, response: &impl Message) {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
-    while !found.take_part(header.take(), PART, &mut bytes) {}
+    found.encode(header, &mut bytes);
     assert_eq!(
         (length, bytes),
         (response.encoded_len(), response.encode_to_vec()),

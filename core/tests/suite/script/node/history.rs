@@ -12,11 +12,13 @@ use quorate_core::api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest, TxnResponse,
 };
+use quorate_core::api::wire::command::Action;
 use quorate_core::api::{KeyRange, RequestError};
 use quorate_core::member::Input;
-use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
+use quorate_core::request::Request;
 use quorate_core::store::{HashStep, Record, Written};
 use quorate_core::types::RequestId;
+use quorate_testkit::single_member::propose;
 use quorate_testkit::store::harness::all_events;
 
 use super::{Node, format_kv};
@@ -28,13 +30,13 @@ impl Node {
         match verb {
             "txn" => {
                 let txn = txn(words)?;
-                self.submit(|id| request::txn(id, txn, MAX_REQUEST_BYTES));
+                self.submit(|id| propose(id, Action::Txn(txn)));
             }
             "compact" => {
                 let revision = number(words.next()?)?;
                 let physical = words.0.pop_front_if(|word| *word == "physical").is_some();
                 let compaction = CompactionRequest { revision, physical };
-                self.submit(|id| request::compact(id, compaction, MAX_REQUEST_BYTES));
+                self.submit(|id| propose(id, Action::Compact(compaction)));
             }
             // Removes compacted records.
             "sweep" => {

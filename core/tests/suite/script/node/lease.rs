@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use quorate_core::api::RequestError;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
+use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
-use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
+use quorate_core::request::{self, Request, RequestLimits};
 use quorate_core::types::{LeaseId, LeaseLife, RequestId, Ticks};
+use quorate_testkit::single_member::propose;
 
 use super::Node;
 use crate::script::{Words, number};
@@ -38,15 +40,13 @@ impl Node {
             "grant" => {
                 let (ttl, floor) = (number(words.next()?)?, self.config.lease_floor());
                 let grant = LeaseGrantRequest { id: lease.0, ttl };
-                request::lease_grant(id, grant, floor, MAX_REQUEST_BYTES)
+                request::command(id.into(), Action::LeaseGrant(grant), floor, RequestLimits::USUAL)
             }
-            "revoke" => {
-                request::lease_revoke(id, LeaseRevokeRequest { id: lease.0 }, MAX_REQUEST_BYTES)
-            }
+            "revoke" => propose(id, Action::LeaseRevoke(LeaseRevokeRequest { id: lease.0 })),
             "hold-with" => {
                 let (key, lease) = (words.bytes()?, lease.0);
                 let put = PutRequest { key, value: words.bytes()?, lease, ..Default::default() };
-                request::put(id, put, MAX_REQUEST_BYTES)
+                propose(id, Action::Put(put))
             }
             "renew" => Ok(Request::KeepAlive(lease)),
             _ => Ok(Request::TimeToLive(lease)),
