@@ -40,6 +40,12 @@ fn no_committed_entry_is_lost_under_crashes_and_partitions_at_length() {
     migrate_under_faults(2000);
 }
 
+/// The only voter moves, and two learners know only its old URL.
+#[test]
+fn a_run_may_end_without_members_that_have_only_outdated_peer_urls() {
+    assert_eq!(world(5_448_675_476), 1, "the highest round");
+}
+
 fn migrate_under_faults(seeds: u64) {
     let contested = (0..seeds).map(world).filter(|round| *round > 1).count();
     assert!(contested as u64 > seeds / 10, "only {contested} runs needed a second ballot");

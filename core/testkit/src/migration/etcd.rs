@@ -182,8 +182,7 @@ impl Etcd {
                 }
                 0 | 1 if entry.voters.len() > 1 => _ = entry.voters.remove(&target),
                 2 | 3 if entry.members < self.nodes.len() => entry.members += 1,
-                // A member that misses the move needs another peer to learn the decision from.
-                4 if self.initial_voters > 1 => _ = entry.moved.get_or_insert(target),
+                4 => _ = entry.moved.get_or_insert(target),
                 _ => {}
             }
         }

@@ -3,7 +3,7 @@
 //! running at other addresses, starts members on outdated files, and restores only some of them.
 //!
 //! `checks.rs` has the invariants, and `process.rs` checks each decision. Once the faults stop,
-//! every member must decide, unless a restore has left it behind.
+//! every member must decide, unless a restore has left it behind or its peer URLs are outdated.
 
 mod checks;
 mod etcd;
@@ -206,9 +206,20 @@ impl World {
         }
         let is_unfinished = |it: &&Machine| match self.etcd.is_left_behind(it.member) {
             true => !self.etcd.is_restored(it.member) && !it.has_diverged,
-            false => self.etcd.has_joined(it.member) && it.decision().is_none(),
+            false => {
+                self.etcd.has_joined(it.member) && it.decision().is_none() && !self.is_stranded(it)
+            }
         };
         members.iter().filter(is_unfinished).map(|it| id(it.member)).collect()
+    }
+
+    /// Whether a log is chosen, but the member has missed the move of every peer that knows it.
+    /// It may trust only a peer that it dials, so the operator must replace it.
+    fn is_stranded(&self, machine: &Machine) -> bool {
+        let Some(files) = &machine.files else { return false };
+        let mut listed = files.wal.describe(machine.member).members;
+        listed.retain(|peer| self.machines[peer.id as usize - 1].decision().is_some());
+        !listed.is_empty() && !listed.iter().any(|peer| self.etcd.is_reachable(peer))
     }
 
     /// The operator copies a member's directory, and either keeps it or runs it elsewhere.
