@@ -12,6 +12,12 @@ const FAIR_SHARE: u64 = 48_000;
 /// Each writer pauses for this long, so a slow response hardly reduces the load.
 const THINK: Micros = 6 * SECOND;
 const ROUNDS: u8 = 4;
+/// A new connection starts with the smallest window, and has yet to measure the other traffic. The
+/// share is guaranteed only after that, so the values of the first round are smaller.
+const WARM_UP_DIVISOR: u64 = 4;
+/// After a pause, slow start needs a loaded round trip per doubling, on the way to the leader and
+/// again on the way back. With fewer writers, and so larger values, that alone nears the timeout.
+const MIN_WRITERS_BESIDE_UPLOAD: u64 = 8;
 /// The time for the first election.
 const START: Micros = 4 * SECOND;
 
@@ -23,6 +29,7 @@ pub(crate) fn draw(draws: &mut Draws) -> Plan {
         for writer in 0..writers {
             let offset = THINK / u64::from(writers) * u64::from(writer);
             let think = if round == 0 { START + offset } else { THINK };
+            let size = if round == 0 { size / WARM_UP_DIVISOR } else { size };
             plan.add_op(writer, think, Request::Put(put(writer, size as u32)));
         }
     }
@@ -57,5 +64,6 @@ fn settings(draws: &mut Draws) -> Settings {
     // Each direction has an upload, so a round trip meets two queues.
     let longest_queue = idle.election_timeout / 4 - latency;
     let upload_queue = longest_queue * draws.pick(&[80, 100]) / 100;
-    Settings { upload_queue, bandwidth: 2 * FAIR_SHARE, ..idle }
+    let clients = idle.clients.max(1 + MIN_WRITERS_BESIDE_UPLOAD);
+    Settings { upload_queue, clients, bandwidth: 2 * FAIR_SHARE, ..idle }
 }
