@@ -134,7 +134,7 @@ impl AuthQueue {
         }
         queue.push_back((attempt, user));
         self.guesses.insert(attempt, guess);
-        self.check_invariants();
+        self.check_invariants(attempt);
         Ok(())
     }
 
@@ -161,7 +161,7 @@ impl AuthQueue {
         }
         self.last = Some(source);
         self.running.insert(attempt, (source, user));
-        self.check_invariants();
+        self.check_invariants(attempt);
         Some(attempt)
     }
 
@@ -179,7 +179,7 @@ impl AuthQueue {
         self.failures.insert(key, Failures { count: before + 1, until });
         self.wrong.record(key, guess, self.now);
         self.reject_waiting_repeats(key, guess);
-        self.check_invariants();
+        self.check_invariants(attempt);
     }
 
     fn reject_waiting_repeats(&mut self, key @ (source, user): (Source, User), guess: Guess) {
@@ -251,11 +251,11 @@ impl AuthQueue {
         }
     }
 
-    fn check_invariants(&self) {
+    fn check_invariants(&self, attempt: Attempt) {
         assert!(self.running.len() <= self.parallel, "too many checks run");
         assert!(self.waiting.len() <= MAX_SOURCES, "too many sources wait");
         assert!(self.failures.len() <= FAILURE_HISTORY.0, "too many failures are recorded");
-        if audit::is_due(self.guesses.len() as u64, || self.waiting.len()) {
+        if audit::is_due(attempt.0, || self.waiting.len()) {
             let busy: BTreeSet<Source> = self.running.values().map(|(source, _)| *source).collect();
             assert_eq!(busy.len(), self.running.len(), "a source runs two checks");
             let queued: usize = self.waiting.values().map(VecDeque::len).sum();

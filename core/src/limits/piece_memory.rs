@@ -266,6 +266,8 @@ impl PieceMemory {
     pub(super) fn audit(&self) {
         let (mut value_bytes, mut waiting, mut keepers) = (0, BTreeSet::new(), BTreeSet::new());
         for (id, stream) in &self.streams {
+            let growth = PIECES_PER_STREAM * stream.piece.saturating_sub(self.limits.min_piece());
+            assert!(growth <= stream.growth_bytes, "the pieces of {id:?} exceed their memory");
             match stream.value {
                 Value::None => {}
                 Value::Waits(position) => _ = waiting.insert(position),

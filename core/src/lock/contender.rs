@@ -165,6 +165,7 @@ impl Contender {
                 panic!("{stage:?} got the answer {result:?}")
             }
         }
+        self.check_invariants();
     }
 
     /// Rechecks the queue if either key was deleted or a watch was canceled.
@@ -204,6 +205,21 @@ impl Contender {
 
     pub(crate) fn position(&self) -> Option<QueuePosition> {
         self.position.clone()
+    }
+
+    fn check_invariants(&self) {
+        let is_waiting = matches!(self.stage, Stage::Wait(..));
+        assert!(!(is_waiting && self.is_canceled), "a canceled call waits");
+        let Some(QueuePosition { created, written, granted, .. }) = self.position else {
+            assert!(!is_waiting && !matches!(self.stage, Stage::Check), "it is not in the queue");
+            return;
+        };
+        assert!(created <= written, "the key was put at {written}, before its creation");
+        assert!(granted.is_none_or(|at| written <= at), "the lock was granted before the put");
+        if let Stage::Wait(before, from) = &self.stage {
+            assert!(*before != self.key(), "a call waits for its own key");
+            assert!(*from > written, "a call watches from {from}, before its own put");
+        }
     }
 
     fn on_lease_granted(&mut self, response: router::Response) {

@@ -116,6 +116,7 @@ impl AutoCompaction {
                 self.record_sample(revision);
                 self.until_sample = self.sample_interval;
                 self.requested = due;
+                assert!(self.samples.len() <= self.max_samples, "a sample exceeds the retention");
                 if let Some(revision) = due {
                     return CompactionStep::Compact(revision);
                 }

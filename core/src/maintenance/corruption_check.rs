@@ -148,6 +148,8 @@ impl HashCheck {
             HashCheckInput::Told(query, hash) => {
                 let is_current = query.round == self.rounds;
                 let Some(round) = self.round.as_mut().filter(|_| is_current) else { return };
+                assert_eq!(query.revision, round.revision, "a response of another round");
+                assert!(round.lag.is_none(), "a response precedes its request");
                 round.responses.insert(query.member, hash);
             }
         }

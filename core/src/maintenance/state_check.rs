@@ -155,7 +155,15 @@ impl StateCheck {
             }
         }
         self.since_round.0 += elapsed.0;
+        self.check_invariants(node);
         out
+    }
+
+    fn check_invariants(&self, node: &Node) {
+        assert!(self.rounds.len() <= MAX_ROUNDS, "too many rounds are kept");
+        assert!(self.reported.len() <= MAX_ROUNDS, "too many responses are kept");
+        let is_comparing = !self.rounds.is_empty() || self.conflict.is_some();
+        assert!(node.is_leader() || !is_comparing, "a follower compares hashes");
     }
 
     fn is_round_due(&self, node: &Node) -> bool {

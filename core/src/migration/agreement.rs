@@ -96,7 +96,24 @@ impl Agreement {
 
     /// Responds to [`Step::Persist`].
     pub fn persisted(&mut self, status: Status) {
-        (self.own, self.stalled) = (status, Ticks(0));
+        self.check_successor(&status);
+        self.own = status;
+        self.stalled = Ticks(0);
+    }
+
+    /// Checks the invariants that relate a member's next durable status to its last.
+    fn check_successor(&self, next: &Status) {
+        let last = &self.own;
+        assert_eq!(next.log, last.log, "a member reports one log");
+        assert!(next.stage() >= last.stage(), "the stage goes back");
+        assert!(next.promised >= last.promised, "a promise is withdrawn");
+        assert!(last.decision().is_none(), "a decision is final");
+        if next.accepted != last.accepted {
+            assert!(next.has_offered(), "a member accepts before it offers");
+            assert_eq!(next.accepted, last.promised, "a member accepts in another ballot");
+            let is_held = next.choice.as_ref().is_some_and(|log| self.held.contains(&log.owner));
+            assert!(is_held, "a member accepts a log without its data");
+        }
     }
 
     /// Responds to [`Step::Fetch`].

@@ -201,6 +201,9 @@ impl Participant {
 
     /// Responds to [`Action::Persist`].
     pub fn persisted(&mut self, own: Status) {
+        let has_committed = own.decision().is_none_or(|log| log.reaches(self.committed));
+        assert!(has_committed, "the chosen log ends before {}", self.committed);
+        assert!(own.decision().is_some() || self.status().is_some(), "it offers unconverted data");
         self.agreement.persisted(own);
         self.enter(Phase::Reporting);
     }

@@ -174,9 +174,11 @@ impl Admission {
     /// Takes the operations in `member/` that persist all changes since the last call. Execute them
     /// before acting on any result.
     pub fn take_writes(&mut self) -> Vec<FileOp> {
+        self.check_invariants();
         if self.saved == self.roster {
             return Vec::new();
         }
+        self.roster.check_succeeds(&self.saved);
         self.saved.clone_from(&self.roster);
         self.roster.save()
     }
@@ -423,6 +425,24 @@ impl Admission {
         let mut peers = store.members().iter().filter(|it| it.id != self.identity.member.0);
         self.former_voters.is_some()
             && (self.state != AdmissionState::Admitted || peers.all(|peer| peer.is_learner))
+    }
+
+    fn check_invariants(&self) {
+        match self.state {
+            AdmissionState::Joining => {
+                assert!(!self.roster.has_joined(), "a directory joins twice");
+            }
+            AdmissionState::Listening(_) => {
+                assert!(self.former_voters.is_some(), "only a sole voter listens");
+            }
+            AdmissionState::Admitted => {
+                assert!(self.roster.has_joined(), "a directory takes part before it has joined");
+            }
+            AdmissionState::Rejected(_) => {
+                let is_recorded = self.roster.rejection.is_some();
+                assert!(is_recorded || self.is_disposable(), "a restart would forget a rejection");
+            }
+        }
     }
 
     fn admit(&mut self) {

@@ -179,6 +179,17 @@ impl Roster {
         Introduction { member, start: own, earlier, joined }
     }
 
+    /// Checks that this roster has forgotten nothing of one that the same process has saved.
+    pub(super) fn check_succeeds(&self, saved: &Self) {
+        assert_eq!(self.own, saved.own, "a process has one start");
+        assert!(self.joined || !saved.joined, "a directory forgets that it has joined");
+        for (peer, before) in saved.others.iter().filter(|(_, known)| known.joined) {
+            let now = self.others.get(peer).filter(|known| known.joined);
+            let directory = now.map(|known| known.start.directory);
+            assert_eq!(directory, Some(before.start.directory), "{peer} has a second directory");
+        }
+    }
+
     /// Checks and records a peer's introduction. Any change must be durable before the response is
     /// sent.
     pub fn meet(

@@ -84,6 +84,7 @@ impl<T> LoadQueue<T> {
             return Some(load);
         }
         let load = self.repeated.pop_front();
+        assert!((1..=self.max_threads.get()).contains(&self.threads), "{} threads", self.threads);
         self.threads -= usize::from(load.is_none());
         load
     }

@@ -76,6 +76,7 @@ impl Backlog {
     /// returned inputs first. They start with the auth state, because an update in flight may be
     /// older than the changes that watchers will now catch up on.
     pub fn open(&mut self, store: &Store) -> [WatchInput; 2] {
+        assert_eq!(self.waiting.inputs, 0, "the backlog opens before it is empty");
         self.open = true;
         self.compacted = store.compact_revision();
         let (revision, compacted) = (store.revision(), self.compacted);

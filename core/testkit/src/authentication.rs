@@ -96,6 +96,9 @@ pub fn world(seed: u64) {
             }
         }
         check_repeats(&mut log_ins, &mut waiting, &known_wrong);
+        let backoffs = waiting.values().filter_map(|it| failures.get(&(it.source, it.user)));
+        let next = backoffs.filter(|(_, until)| *until > now).map(|(_, until)| until - now).min();
+        expect_eq!(log_ins.next_wakeup(), next.map(Ticks), "the time until a backoff ends");
         loop {
             let is_busy = |source| running.values().any(|(busy, ..)| *busy == source);
             let is_due = |it: &Waiting| {

@@ -74,7 +74,30 @@ pub fn world(seed: u64) -> usize {
         let quiet = leader.now - leader.ended;
         assert!(quiet <= longest, "seed {seed}: members are not compared any more");
     }
+    check_at_startup(&corruptions);
     leader.reported
+}
+
+/// The check at startup requests the hashes at once, even on a follower, and runs only one round.
+fn check_at_startup(corruptions: &[u32]) {
+    narrate!("a member compares the hashes at its startup");
+    let (revision, members) = (7, Vec::from_iter((0..corruptions.len() as u64).map(NodeId)));
+    let comparison = HashCheck::once(members.clone(), revision);
+    let mut member = Leader { comparison, now: LAG.0, ..Leader::new(members.len()) };
+    member.applied.insert(revision, 0);
+    let tick =
+        |ticks| HashCheckInput::Tick(ticks, MemberSample { leads: false, revision, compacted: 0 });
+    member.step(tick(Ticks(1)));
+    let requests = std::mem::take(&mut member.in_flight);
+    let asked = Vec::from_iter(requests.iter().map(|request| request.member));
+    expect_eq!(asked, members, "the members whose hashes are requested");
+    for (request, &hash) in requests.into_iter().zip(corruptions) {
+        let hash = KvHash { hash, revision, compacted: 0, current: revision };
+        member.on_response(request, Some(hash));
+    }
+    expect_eq!(member.sent_at, None, "the start of an unfinished round");
+    (0..3).for_each(|_| member.step(tick(INTERVAL)));
+    expect_eq!(member.in_flight, [], "the requests of a second round");
 }
 
 impl Leader {

@@ -111,7 +111,11 @@ pub fn id(n: u64) -> RequestId {
 
 /// Bootstraps the first of `voters` members, with its WAL and an empty store.
 pub fn bootstrap(voters: u64) -> (Member, Wal, Store) {
-    let mut config = Config::new(ClusterId(1), NodeId(1), 1, 1);
+    bootstrap_member(NodeId(1), voters)
+}
+
+pub(crate) fn bootstrap_member(own: NodeId, voters: u64) -> (Member, Wal, Store) {
+    let mut config = Config::new(ClusterId(1), own, 1, own.0);
     config.raft.limits.trailing_entries = 1000;
     let members = (1..=voters).map(|id| MemberInfo { id, ..Default::default() });
     let command = request::bootstrap_command(members.collect());

@@ -4,9 +4,10 @@
 use crate::narration::NEW_RUN;
 use crate::{
     authentication, auto_compaction, backup, bootstrap, conflicting_entries, connections,
-    corruption_check, diagnosis, discovery, election_timer, keep_alive, large_requests, link, lock,
-    log_output, migration, proxy, raft, requests, retries, send_windows, slow_uploads, startup,
-    store, tokens, vote_counting, waiters, wal, watch,
+    contradictions, corruption_check, credentials, diagnosis, discovery, election_timer,
+    hung_disks, keep_alive, large_requests, link, lock, log_output, lost_directory, migration,
+    password_floods, proxy, raft, requests, retries, send_windows, shutdown, slow_uploads,
+    snapshot_space, startup, state_hashes, store, tokens, vote_counting, waiters, wal, watch,
 };
 
 /// A randomized test of one component.
@@ -238,6 +239,51 @@ pub const ALL: &[World] = &[
         name: "send windows",
         run: send_windows::world,
         guarantee: "a response that only waits its turn on a connection is not stalled",
+    },
+    World {
+        name: "password floods",
+        run: password_floods::world,
+        guarantee: "a flood of login attempts takes bounded memory, and locks out no other client",
+    },
+    World {
+        name: "shutdown",
+        run: shutdown::world,
+        guarantee: "a stopping member completes its pending requests, unless they take too long",
+    },
+    World {
+        name: "slow responses",
+        run: store::responses::world,
+        guarantee: "a response whose values are loaded as it is sent equals that of one revision",
+    },
+    World {
+        name: "state hashes",
+        run: state_hashes::world,
+        guarantee: "a member whose state differs from a quorum exits, and no other does",
+    },
+    World {
+        name: "contradictions",
+        run: |seed| repeat(seed, 4, contradictions::world),
+        guarantee: "a member acts on no message that contradicts its committed entries",
+    },
+    World {
+        name: "lost directory",
+        run: lost_directory::world,
+        guarantee: "without its directory, a member acknowledges no write, and a sole voter serves backups",
+    },
+    World {
+        name: "hung disks",
+        run: hung_disks::world,
+        guarantee: "a member notices within ten seconds that its disk hangs, and sends nothing twice",
+    },
+    World {
+        name: "snapshot space",
+        run: |seed| repeat(seed, 8, snapshot_space::world),
+        guarantee: "a follower accepts a snapshot exactly if it fits, and then accepts all of it",
+    },
+    World {
+        name: "credentials",
+        run: credentials::world,
+        guarantee: "a request for a key needs current credentials, and their user's permission",
     },
 ];
 

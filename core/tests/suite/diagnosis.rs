@@ -6,7 +6,8 @@ use quorate_core::api::diagnosispb::{
     Backup, DialFailure, Link, Observation, Progress, View, Warning, WarningCause,
 };
 use quorate_core::api::etcdserverpb::{AlarmMember, Member};
-use quorate_core::diagnosis::{Crashes, Diagnosis, Warnings, Writes, diagnose};
+use quorate_core::diagnosis::{Crashes, Diagnosis, Subject, Warnings, Writes, diagnose};
+use quorate_core::types::NodeId;
 
 /// Members 1 to `size`, named from `a`, of which the first leads.
 struct Cluster(Vec<Observation>, Vec<Member>);
@@ -181,6 +182,10 @@ fn sentences() {
     case("every warning, and those of a later release", 3, &[1], |it| {
         it.0[1].warnings = (0..20).map(|cause| Warning { cause, peer: 3 }).collect();
     });
+    case("a clock that is ahead of two others", 3, &[1], |it| {
+        it.0[0].links[1].clock_lead_ms = 5000;
+        it.0[1].links[1].clock_lead_ms = 2000;
+    });
     insta::assert_snapshot!(text);
 }
 
@@ -230,4 +235,19 @@ fn two_processes_of_one_member_are_separate_clusters_unless_one_followed_the_oth
         let Diagnosis { writes, problems, .. } = diagnose(&[first, second]);
         assert_eq!([writes == Writes::Unknown, problems.len() == 1], [is_separate; 2]);
     }
+}
+
+#[test]
+fn two_clocks_that_differ_only_from_each_other_blame_no_member() {
+    let mut cluster = Cluster::new(3);
+    cluster.0[0].links[1].clock_lead_ms = 1200;
+    let subjects = Vec::from_iter(cluster.seen_by(&[1]).problems.into_iter().map(|it| it.subject));
+    assert_eq!(subjects, [Subject::Links(NodeId(1), vec![NodeId(3)])]);
+}
+
+#[test]
+fn no_round_trip_is_slow_for_a_member_that_reports_no_election_timeout() {
+    let mut cluster = Cluster::new(3);
+    cluster.0.iter_mut().for_each(|it| it.election_timeout_ms = 0);
+    assert!(cluster.seen_by(&[1]).problems.is_empty());
 }

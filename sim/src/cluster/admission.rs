@@ -337,8 +337,20 @@ fn send_hello(
     let outcome = with_admission(cluster, hooks, to, |it, store| it.on_hello(&hello, store))?;
     if outcome.is_ok() {
         cluster.introduced.insert((to, from), hello.from.start);
+        report_restarted_peers(cluster, to);
     }
     Some(outcome)
+}
+
+/// Without streams, a message can arrive from a process that its recipient has never met.
+fn report_restarted_peers(cluster: &mut Cluster, member: usize) {
+    if cluster.plan.settings.has_peer_streams()
+        && let Some(process) = &mut cluster.hosts[member].process
+        && let (Stage::Running(running), Some(admission)) = (&mut process.stage, &process.admission)
+        && running.consensus.standing().is_starting
+    {
+        running.consensus.set_restarted_peers(admission.restarted_peers());
+    }
 }
 
 /// Performs a handshake with every reachable peer. A real member dials all peers, but two simulated

@@ -226,3 +226,14 @@ fn a_value_is_kept_while_nothing_else_needs_its_memory() {
     memory.advance(Duration::from_secs(60));
     assert_eq!((memory.take_actions(), memory.next_deadline()), (Vec::new(), None));
 }
+
+#[test]
+fn a_stream_waits_only_for_the_value_that_has_been_kept_longest() {
+    let (mut memory, at) = (new_memory(), Duration::from_millis);
+    for millis in [0, 100] {
+        let (slow, _) = stream(&mut memory, 150, at(millis));
+        assert!(memory.finish_piece(slow, true, at(millis)));
+    }
+    assert!(!stream(&mut memory, 150, at(110)).1);
+    assert_eq!(memory.next_deadline(), Some(at(200)));
+}

@@ -257,3 +257,17 @@ fn reassembly_is_bounded_and_keeps_processes_apart() {
         assert_eq!(channel.on_fragment(process, second, START), expected);
     }
 }
+
+#[test]
+fn merged_appends_carry_the_latest_commit_index() {
+    let (mut channel, mut second) = (connected(), append(2, 9));
+    let Message::AppendEntries(request) = &mut second.message else { panic!("{second}") };
+    request.leader_commit = Index(1);
+    assert!(channel.push(append(1, 9), START) && channel.push(second, START));
+    let [Envelope { message: Message::AppendEntries(merged), .. }] =
+        &drain(&mut channel, START)[..]
+    else {
+        panic!("expected one message")
+    };
+    assert_eq!((merged.entries.len(), merged.leader_commit), (2, Index(1)));
+}

@@ -326,3 +326,23 @@ impl Window {
         (self.election_timeout / share).min(MAX_QUEUE.max(self.distance() / 2))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MILLI: Duration = Duration::from_millis(1);
+
+    /// Data in the other direction delays acknowledgments, so they arrive together.
+    #[test]
+    fn the_window_does_not_grow_just_after_a_burst_has_exceeded_the_limit() {
+        for (since_excess, grows) in [(10, false), (200, true)] {
+            let mut window = Window::new(1000 * MILLI, 1024);
+            let (size, start) = (window.size, 1000 * MILLI);
+            let flight = Flight { bytes: size, rtt: 300 * MILLI };
+            window.resize(flight, 130 * MILLI, 1024, start);
+            window.resize(flight, Duration::ZERO, 1024, start + since_excess * MILLI);
+            assert_eq!(window.size > size, grows, "after {since_excess} ms");
+        }
+    }
+}

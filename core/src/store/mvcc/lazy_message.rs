@@ -74,6 +74,7 @@ impl LazyMessage {
     /// Whether everything is sent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
+        assert_eq!(self.parts.is_empty(), self.len == 0, "{} bytes are unsent", self.len);
         self.parts.is_empty()
     }
 

@@ -8,7 +8,7 @@ use quorate_core::api::diagnosispb::WarningCause::{
     SeparateCluster, WalSegment,
 };
 use quorate_core::api::diagnosispb::{Backup, DialFailure, Observation, View};
-use quorate_core::api::etcdserverpb::{AlarmMember, AlarmType};
+use quorate_core::api::etcdserverpb::{AlarmMember, AlarmType, Member};
 use quorate_core::diagnosis::{Crashes, Kind, Warnings};
 use quorate_core::types::NodeId;
 
@@ -36,7 +36,7 @@ pub(super) enum Effect {
 
 /// One condition of one member.
 pub(super) struct Case<'a> {
-    pub views: &'a mut [View],
+    pub views: &'a mut Vec<View>,
     pub member: u64,
     /// The election timeout, in milliseconds.
     pub timeout: u64,
@@ -61,7 +61,7 @@ impl Case<'_> {
 
     /// Changes the member's observation in every view.
     fn report(&mut self, change: impl Fn(&mut Observation, &Case<'_>)) {
-        let case = Case { views: &mut [], ..*self };
+        let case = Case { views: &mut Vec::new(), ..*self };
         for own in self.observations().filter(|it| it.id == case.member) {
             change(own, &case);
         }
@@ -196,6 +196,12 @@ pub(super) const CONDITIONS: &[Condition] = &[
         kind: Kind::MixedReleases,
         effect: Effect::DegradesCluster,
         cause: other_release,
+    },
+    Condition {
+        name: "a leader outside the cluster",
+        kind: Kind::SeparateClusters,
+        effect: Effect::SplitsCluster,
+        cause: other_cluster,
     },
     Condition { name: "an alarm", kind: Kind::Alarm, effect: Effect::StopsWrites, cause: alarm },
     Condition {
@@ -350,17 +356,46 @@ fn alarm(case: &mut Case<'_>) {
     }
 }
 
-/// The peers know another process of the member. That is harmless if it ended before this one began.
+/// The peers know another process of the member. That is harmless if it was this one's predecessor.
 fn twin(case: &mut Case<'_>) {
     const AGE_MS: u64 = 100;
-    let uptime = if case.is_real { MINUTE_MS } else { AGE_MS - case.margin };
+    // Views are collected at different times, so a short overlap proves nothing.
+    let overlap = case.around(3000);
+    let [own_uptime, other_uptime] = case.pick(&[[AGE_MS + overlap, HOUR_MS], [HOUR_MS, overlap]]);
     for view in case.views.iter_mut() {
-        let own = view.observations.iter_mut().find(|it| it.id == case.member).unwrap();
+        let Some(own) = view.observations.iter_mut().find(|it| it.id == case.member) else {
+            continue;
+        };
         if view.member_id == case.member {
             own.process = u64::MAX;
-            own.uptime_ms = uptime;
+            own.uptime_ms = own_uptime;
         } else {
             own.age_ms = AGE_MS;
+            own.uptime_ms = other_uptime;
         }
     }
+}
+
+/// An endpoint follows a leader that no other member lists. That is harmless if it has left them.
+fn other_cluster(case: &mut Case<'_>) {
+    const IDS: [u64; 2] = [101, 102];
+    let [id, leader] = IDS;
+    let listed = IDS.into_iter().filter(|it| case.is_real || *it != leader);
+    let own = Observation {
+        id,
+        leader,
+        term: 1,
+        process: id,
+        election_timeout_ms: case.timeout,
+        ..Observation::default()
+    };
+    case.views.insert(
+        0,
+        View {
+            member_id: id,
+            members: listed.map(|id| Member { id, ..Member::default() }).collect(),
+            observations: vec![own],
+            ..View::default()
+        },
+    );
 }

@@ -14,9 +14,13 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Failure, RequestError, Response as Applied};
 use quorate_core::lock::{LockTask, Next, QueuePosition, Request, Response};
 use quorate_core::router;
+use quorate_core::types::LeaseId;
 
 use crate::narration::brief;
 use crate::store::harness::{Node, outcome, span};
+
+/// The first ID of a lease that is granted for a call without one.
+pub(super) const FIRST_OWN_LEASE: i64 = 99;
 
 /// A store, and the Lock and Election calls in progress, by client name.
 pub struct LockHarness {
@@ -30,6 +34,9 @@ pub struct LockHarness {
     /// The leader most recently reported to any client.
     pub observed: Option<KeyValue>,
     pub lines: Vec<String>,
+    /// The leases that calls were granted for themselves, until they are granted the lock.
+    own_leases: BTreeMap<&'static str, i64>,
+    pub(super) next_lease: i64,
 }
 
 impl LockHarness {
@@ -43,6 +50,8 @@ impl LockHarness {
             leaders: BTreeMap::new(),
             observed: None,
             lines: Vec::new(),
+            own_leases: BTreeMap::new(),
+            next_lease: FIRST_OWN_LEASE,
         };
         for id in 10..13 {
             harness.apply(Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
@@ -103,7 +112,12 @@ impl LockHarness {
     pub fn advance(&mut self, client: &'static str, call: &mut LockTask) -> bool {
         match call.next() {
             Next::Admit(_) => call.admitted(Ok(())),
-            Next::Call(request) => {
+            Next::Call(mut request) => {
+                if let router::Request::LeaseGrant(grant) = &mut request {
+                    grant.id = self.next_lease;
+                    self.next_lease += 1;
+                    self.own_leases.insert(client, grant.id);
+                }
                 let (line, action) = to_action(request);
                 narrate!("{client}: {line}");
                 self.lines.push(format!("{client}: {line}"));
@@ -124,11 +138,19 @@ impl LockHarness {
                         "LO-2: the first revision in the queue of {lock_key:?}"
                     );
                 }
+                if result.is_ok() {
+                    self.own_leases.remove(client);
+                }
                 let line = self.record_result(client, result);
                 self.lines.push(format!("{client} is told: {line}"));
                 call.on_sent(true);
             }
-            Next::Done => return false,
+            Next::Done => {
+                let lease = self.own_leases.remove(client).map(LeaseId);
+                let is_leaked = self.node.store.leases().any(|(id, _)| Some(id) == lease);
+                assert!(!is_leaked, "{client} has no lock, but leaves its lease {lease:?}");
+                return false;
+            }
         }
         true
     }
@@ -204,7 +226,6 @@ fn to_action(request: router::Request) -> (String, Action) {
             (format!("delete {}", text(&delete.key)), Action::DeleteRange(delete))
         }
         router::Request::LeaseGrant(grant) => {
-            let grant = LeaseGrantRequest { id: 99, ..grant };
             (format!("grant a lease for {}s", grant.ttl), Action::LeaseGrant(grant))
         }
         router::Request::LeaseRevoke(revoke) => {

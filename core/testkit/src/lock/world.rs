@@ -1,5 +1,5 @@
 //! Interleaves the steps of Lock and Election calls, while leases are revoked, keys are deleted,
-//! and former leaders resign or proclaim.
+//! requests fail, and former leaders resign or proclaim.
 //!
 //! ```text
 //!   run all calls until they block --> every waiter has a key, and is not first in the queue
@@ -9,16 +9,19 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use quorate_core::api::Unavailable;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RequestOp};
 use quorate_core::api::v3electionpb::{LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest};
 use quorate_core::api::v3lockpb::UnlockRequest;
 use quorate_core::api::wire::command::Action;
-use quorate_core::lock::{LockTask, Request};
+use quorate_core::lock::{LockTask, Next, Request};
 use quorate_core::random::Random;
+use quorate_core::router;
 
-use crate::lock::harness::{LockHarness, text};
+use crate::lock::harness::{FIRST_OWN_LEASE, LockHarness, text};
 use crate::narration::brief;
-use crate::store::harness::span;
+use crate::store::harness::{pick, span};
 
 const STEPS: usize = 150;
 const CLIENTS: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -32,8 +35,9 @@ pub fn run(seed: u64) -> [usize; 2] {
     harness.begin(OBSERVER, Request::Observe(LeaderRequest { name: "e".into() }));
     for _ in 0..STEPS {
         let client = CLIENTS[random.below(CLIENTS.len() as u64) as usize];
-        let lease = 10 + random.below(3).cast_signed();
-        match (random.below(24), harness.calls.contains_key(client)) {
+        // A call without a lease is granted one.
+        let lease = *pick(&mut random, &[0, 10, 10, 11, 11, 12, 12]);
+        match (random.below(26), harness.calls.contains_key(client)) {
             (0..5, false) => {
                 values.remove(client);
                 harness.lock(client, lease);
@@ -48,8 +52,13 @@ pub fn run(seed: u64) -> [usize; 2] {
                 narrate!("{client} cancels its call");
                 harness.calls.get_mut(client).unwrap().give_up();
             }
+            (15, _) if lease == 0 => {
+                for id in FIRST_OWN_LEASE..harness.next_lease {
+                    _ = harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id }));
+                }
+            }
             (15, _) => _ = harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: lease })),
-            (16..18, _) => {
+            (16..18, _) if lease != 0 => {
                 _ = harness.apply(Action::LeaseGrant(LeaseGrantRequest { id: lease, ttl: 60 }));
             }
             (18, _) => {
@@ -61,6 +70,7 @@ pub fn run(seed: u64) -> [usize; 2] {
                 counts[1] +=
                     usize::from(resign_or_proclaim(&mut harness, leader, random.below(2) == 0));
             }
+            (24..26, true) => lose_leader(client, harness.calls.get_mut(client).unwrap()),
             (22, _) => counts[0] += check_waiters(&mut harness),
             _ => _ = harness.step(OBSERVER),
         }
@@ -78,6 +88,35 @@ fn step(harness: &mut LockHarness, client: &'static str, value: Option<&str>) {
         let found = harness.node.get(text(&lock_key.key)).map(|it| it.value);
         expect_eq!(found, Some(value.to_owned().into()), "LO-9: the value of {lock_key:?}");
     }
+}
+
+/// Fails the next request of a call, before it is proposed. A call that is in the queue must retry
+/// its check or its cleanup, and one that is not admitted must do nothing.
+fn lose_leader(client: &str, call: &mut LockTask) {
+    match call.next() {
+        Next::Admit(_) => {
+            narrate!("{client} is not admitted");
+            call.admitted(Err(Unavailable::NoLeader));
+            assert!(matches!(call.next(), Next::Tell(Err(_))), "{client} continues: {call:?}");
+        }
+        Next::Call(request) => {
+            let is_cleanup = match &request {
+                router::Request::Txn(txn) => txn.success.iter().any(is_delete),
+                other => matches!(other, router::Request::LeaseRevoke(_)),
+            };
+            expect_eq!(call.is_leaving(), is_cleanup, "whether {} is a cleanup", brief(&request));
+            narrate!("the request of {client} meets a leader change");
+            call.on_response(Err(Unavailable::LeaderChanged.into()));
+            if is_cleanup {
+                expect_eq!(call.next(), Next::Call(request), "the step after a failed cleanup");
+            }
+        }
+        Next::Watch(_) | Next::Tell(_) | Next::Done => {}
+    }
+}
+
+fn is_delete(operation: &RequestOp) -> bool {
+    matches!(operation.request, Some(Op::RequestDeleteRange(_)))
 }
 
 fn run_call(harness: &mut LockHarness, request: Request) {

@@ -11,6 +11,7 @@ mod history;
 mod joining;
 mod lineage;
 mod outcome;
+mod peer_reports;
 pub mod planner;
 mod processes;
 mod scenario;

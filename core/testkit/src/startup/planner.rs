@@ -9,7 +9,8 @@ use std::fmt::Debug;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::random::Random;
 use quorate_core::startup::{
-    self, Area, Incarnation, Operation, Planner, RunningCluster, StartError, Started, Step,
+    self, Area, Incarnation, Operation, PeerReport, Planner, RunningCluster, StartError, Started,
+    Step,
 };
 use quorate_core::types::NodeId;
 use quorate_core::wal::{self, FileOp, Found, Identity};
@@ -18,7 +19,7 @@ use super::directory::{DataDirectory, Health};
 use super::history::{History, ids};
 use super::outcome::{Outcome, urls};
 use super::scenario::{IdentityFile, RECORDED, Scenario, owner_marker, running_cluster};
-use super::{IDENTITY, LAYOUT, OTHER_CLUSTER, OWN};
+use super::{IDENTITY, LAYOUT, OTHER_CLUSTER, OWN, peer_reports};
 use crate::faults::one_in;
 use crate::narration::{NEW_RUN, brief, silently};
 
@@ -51,6 +52,10 @@ pub fn world(seed: u64) -> BTreeSet<&'static str> {
         };
         check_member(started, &scenario, &expected);
         check_storage(started, &startup.dir);
+        peer_reports::check_separation(started, random);
+        if expected.events.contains(&"Forcing") {
+            peer_reports::check_force(&scenario, &history, dir.clone(), random);
+        }
         startup.dir.lose_power(random);
         check_files(started, &startup.dir, &scenario, &expected);
         // With an older backend, flags that name another member may become an error.
@@ -76,7 +81,17 @@ pub(super) fn prepare(
 }
 
 impl Startup {
-    pub(crate) fn run(scenario: &Scenario, history: &History, mut dir: DataDirectory) -> Self {
+    pub(crate) fn run(scenario: &Scenario, history: &History, dir: DataDirectory) -> Self {
+        Self::run_among(scenario, history, dir, |_, _| Vec::new())
+    }
+
+    /// `ask` returns the reports of the given peers, and gets the member's own.
+    pub(super) fn run_among(
+        scenario: &Scenario,
+        history: &History,
+        mut dir: DataDirectory,
+        mut ask: impl FnMut(&[Member], PeerReport) -> Vec<PeerReport>,
+    ) -> Self {
         narrate!("member {OWN} starts");
         dir.is_backend_open = false;
         let mut planner = Planner::new(scenario.options, Incarnation(NEW_DIRECTORY), TOKEN);
@@ -106,7 +121,7 @@ impl Startup {
                     }));
                     planner.cluster_found(IDENTITY, running_cluster());
                 }
-                Ok(Step::AskPeers { .. }) => planner.peers_reported(Vec::new()),
+                Ok(Step::AskPeers { peers, own }) => planner.peers_reported(ask(&peers, own)),
                 Ok(Step::Start(it)) => return Self { dir, events, operations, result: Ok(it) },
                 Err(error) => return Self { dir, events, operations, result: Err(error) },
             }

@@ -13,13 +13,14 @@ use crate::store::harness::{Node, put, read_in_steps, span};
 
 const KEYS: u64 = 300;
 
-fn key(number: u64) -> String {
-    format!("k{number:03}")
-}
+/// Keys that differ only after this many bytes make the separators long, so that inner pages split.
+const LONG_PREFIX: usize = 2500;
 
 /// Checks key counts against a model at every retained revision.
 pub fn world(seed: u64) {
     let (mut random, mut node) = (Random::new(seed), Node::new());
+    let padding = "-".repeat(if random.below(4) == 0 { LONG_PREFIX } else { 0 });
+    let key = |number: u64| format!("k{:02}{padding}{}", number / 10, number % 10);
     // The keys of each revision, from 0.
     let (mut past, mut oldest) = (vec![BTreeSet::new(); 2], 1);
     for step in 0..14 {

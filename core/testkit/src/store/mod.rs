@@ -2,6 +2,7 @@
 
 pub mod auth;
 pub mod backend;
+pub mod cached;
 pub mod generator;
 pub mod harness;
 pub mod history;
@@ -10,5 +11,6 @@ pub mod leases;
 pub mod many_keys;
 pub mod memory;
 pub mod model;
+pub(crate) mod responses;
 pub mod usage;
 pub mod v2;

@@ -7,9 +7,9 @@ use quorate_core::random::Random;
 use quorate_core::request::RequestOutcome;
 use quorate_core::store::{BackupStep, Left, Store, StreamStep, blocking};
 use quorate_core::types::ClusterId;
+use quorate_testkit::store::cached::{Cached, filled};
 use quorate_testkit::store::harness::{all, delete, load, put, span};
 
-use super::cache::{Cached, filled};
 use super::streaming::{find, send};
 
 fn compact(cached: &mut Cached) {

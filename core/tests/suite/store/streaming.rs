@@ -18,9 +18,10 @@ use quorate_core::store::{
     CacheBypass, Found, Held, InParts, LazyMessage, OmittedPairs, Store, Values, ValuesRemoved,
 };
 use quorate_core::types::{NodeId, RequestId};
+use quorate_testkit::store::cached::{Cached, filled};
 use quorate_testkit::store::harness::{Node, all, delete, put};
 
-use super::cache::{Cached, filled, txn};
+use super::cache::txn;
 use crate::router::LIMITS;
 
 /// Reads a range as the server does. `reserve` decides on its memory.
@@ -31,6 +32,7 @@ pub(crate) fn find(
 ) -> Found {
     let range = RangeRequest { serializable: true, ..range.clone() };
     let (limits, bypass) = (Limits { page: 50, ..LIMITS }, CacheBypass::default());
+    bypass.offer(&Values::deferred(), || Some(true)); // An earlier load has filled the cache.
     let mut route = Route::new(Call::of_client(Request::Range(range)), false, &limits).unwrap();
     *route.values() = Values::deferred().streaming_after(500);
     while route.next() == Next::ReadStore {

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::api::etcdserverpb::{Member, PutRequest};
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, Voters as Changed};
 use quorate_core::member::View;
 use quorate_core::quorum::Configuration;

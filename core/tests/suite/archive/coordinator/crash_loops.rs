@@ -1,6 +1,6 @@
 //! The delay of a large base after three crashes.
 
-use quorate_core::archive::coordinator::Event;
+use quorate_core::archive::coordinator::{BackendWrite, Event};
 
 use super::Machine;
 use crate::archive::{HOUR, config, tiny_objects};
@@ -88,4 +88,12 @@ fn interrupted_bases_do_not_accumulate() {
         machine.crash();
     }
     assert_eq!(machine.bucket.catalog().generations().len(), 4);
+}
+
+#[test]
+fn a_backend_write_ends_the_delay_because_another_crash_would_leave_a_gap() {
+    let mut machine = crashed_three_times(LARGE, 149);
+    machine.write(1, 1);
+    assert_eq!(machine.write_backend(true).0, BackendWrite::Write);
+    assert!(machine.seconds_until_archived() <= 5);
 }

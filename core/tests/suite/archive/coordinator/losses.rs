@@ -105,6 +105,17 @@ fn a_member_warns_of_another_history_but_not_of_its_peers() {
     }
 }
 
+#[test]
+fn a_member_warns_of_a_history_that_forks_after_their_common_base() {
+    let (mut machine, ids) = with_generations(1);
+    (machine.record, machine.state, machine.store) = (None, None, Store::new());
+    machine.store.replay(&entry(1, Some(configuration(&[7]))));
+    machine.crash();
+    machine.write(20, 2);
+    machine.wait(200);
+    assert!(machine.events.contains(&Event::Forked(ids[0])), "{:?}", machine.events);
+}
+
 /// Corrupts the first part of the newest base without changing its size.
 fn corrupt_base(machine: &mut Machine, is_rewritten: bool) -> GenerationId {
     let newest = machine.bucket.catalog().generations().last().unwrap().id();

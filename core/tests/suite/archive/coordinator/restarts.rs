@@ -11,7 +11,7 @@ use super::outages::{after_outage, scaled, skipped};
 
 impl Machine {
     /// Returns the decision about a write of all applied entries, and how long it took.
-    fn write_backend(&mut self, is_urgent: bool) -> (BackendWrite, u64) {
+    pub(super) fn write_backend(&mut self, is_urgent: bool) -> (BackendWrite, u64) {
         let (index, start) = (self.store.applied().index, self.bucket.seconds);
         for attempt in 0.. {
             match self.process.poll_backend_write(index, is_urgent, self.bucket.now()) {
@@ -112,12 +112,35 @@ fn a_full_disk_delays_no_urgent_write_and_the_gap_is_counted() {
 
 #[test]
 fn a_process_without_a_base_leaves_its_entries_to_the_next() {
+    for is_urgent in [true, false] {
+        let mut machine = scaled();
+        machine.bucket.is_down = true;
+        machine.crash();
+        machine.write(3, 10);
+        machine.shut_down();
+        assert_eq!(machine.write_backend(is_urgent), (BackendWrite::Skip, 5));
+    }
+}
+
+#[test]
+fn the_backlogs_of_two_generations_may_have_the_same_entries() {
     let mut machine = scaled();
-    machine.bucket.is_down = true;
-    machine.crash();
-    machine.write(3, 10);
-    machine.shut_down();
-    assert_eq!(machine.write_backend(true), (BackendWrite::Skip, 5));
+    let backend = machine.store.clone();
+    machine.bucket.rejected = Some("/log/".into());
+    for writes in [10, 20] {
+        machine.write(writes, 1000);
+        machine.shut_down();
+        machine.wait(5);
+        machine.store = backend.clone();
+        machine.crash();
+    }
+    machine.bucket.rejected = None;
+    machine.wait(60);
+    let catalog = machine.bucket.catalog();
+    let ranges = catalog.generations().iter().filter_map(|it| it.range());
+    let mut ends = Vec::from_iter(ranges.map(|(_, end)| end.revision));
+    ends.sort_unstable();
+    assert_eq!(ends, [1, 11, 21]);
 }
 
 #[test]

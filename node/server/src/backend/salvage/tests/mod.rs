@@ -142,6 +142,20 @@ fn with_values(target: CheckpointTarget) -> Fixture {
 }
 
 #[test]
+fn a_preallocated_segment_is_no_loss_unless_a_segment_before_it_is_missing() {
+    for (gap, expected) in [(0, Outcome::Complete), (1, Outcome::WithoutAuth)] {
+        let mut member = with_values(CheckpointTarget::Table);
+        member.stop();
+        let names = fs::read_dir(member.path("wal")).unwrap().map(|it| it.unwrap().file_name());
+        let sequences = names
+            .filter_map(|name| u64::from_str_radix(name.to_str()?.strip_suffix(".wal")?, 16).ok());
+        let next = sequences.max().unwrap() + 1 + gap;
+        fs::write(member.path(&format!("wal/{next:016x}.tmp")), "").unwrap();
+        assert_eq!(check(&member, "a temporary segment").0, expected, "{gap} are missing");
+    }
+}
+
+#[test]
 fn a_bad_byte_in_a_value_costs_at_most_that_value() {
     for (target, expected) in [
         (CheckpointTarget::Table, (Outcome::Incomplete, 1)),
