@@ -22,11 +22,14 @@
 //!   response needs its memory or it is blocked by its own client.
 //! - Watch streams may exceed the large pool by a quarter, so their events do not wait for reads.
 
+mod reservations;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
+use self::reservations::{ByPool, Connection, Response, State};
 use super::piece_memory::{LoadKind, PIECE_RANGE, PIECES_PER_STREAM, PieceMemory};
 use crate::audit;
 use crate::types::Ticks;
@@ -80,45 +83,6 @@ pub struct ResponseMemory {
     actions: Vec<(ResponseId, ResponseAction)>,
     /// The last number assigned as a response ID or queue position.
     last: u64,
-}
-
-#[derive(Debug)]
-struct Response {
-    connection: u64,
-    state: State,
-    is_watch: bool,
-    /// How long it has waited for its client without progress.
-    idle: Ticks,
-    /// How long it has waited for large responses of other connections.
-    delayed: Ticks,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
-    Holds(usize),
-    /// A streamed response, which is in the large pool however little it holds.
-    Streams(usize),
-    /// The requested bytes, and the queue position.
-    Waits(usize, u64),
-    /// The bytes that remain in the transport.
-    Canceled(usize),
-}
-
-#[derive(Debug, Default)]
-struct Connection {
-    responses: usize,
-    held: ByPool<usize>,
-    /// Whether it has released memory, or sent part of a small response, since the last tick.
-    has_progressed: bool,
-    /// Its waiting responses and their sizes, by queue position. Queues are per connection, so that
-    /// a long one does not slow down the others.
-    queues: ByPool<BTreeMap<u64, (ResponseId, usize)>>,
-}
-
-#[derive(PartialEq, Debug, Default)]
-struct ByPool<T> {
-    small: T,
-    large: T,
 }
 
 impl ResponseLimits {
@@ -489,38 +453,6 @@ impl ResponseMemory {
             assert_eq!(self.queued.large.contains(number), !queues.large.is_empty());
         }
         self.pieces.audit();
-    }
-}
-
-impl State {
-    fn held(self) -> usize {
-        match self {
-            Self::Holds(bytes) | Self::Streams(bytes) | Self::Canceled(bytes) => bytes,
-            Self::Waits(..) => 0,
-        }
-    }
-
-    fn is_large(self, small: usize) -> bool {
-        match self {
-            Self::Holds(bytes) | Self::Waits(bytes, _) | Self::Canceled(bytes) => bytes > small,
-            Self::Streams(_) => true,
-        }
-    }
-
-    fn large_bytes(self, small: usize) -> usize {
-        if self.is_large(small) { self.held() } else { 0 }
-    }
-}
-
-impl Connection {
-    fn is_sharing(&self) -> bool {
-        self.held.large > 0 || !self.queues.large.is_empty()
-    }
-}
-
-impl<T> ByPool<T> {
-    fn of(&mut self, is_large: bool) -> &mut T {
-        if is_large { &mut self.large } else { &mut self.small }
     }
 }
 
