@@ -49,12 +49,16 @@ pub(crate) struct Details {
 }
 
 impl Culprit {
-    /// Returns the side that a violation blames, and its description.
-    pub(crate) fn of(violation: &Violation) -> (Self, String) {
-        if violation.invariant == Invariant::Undecided {
-            return (Self::Checker, violation.what.clone());
+    /// Returns the side that a violation blames, and its description, unless the application's own
+    /// error is the result. That error needs no verdict on the history.
+    pub(crate) fn of(violation: &Violation, has_error: bool) -> Option<(Self, String)> {
+        if violation.invariant == Invariant::Application {
+            None
+        } else if violation.invariant == Invariant::Undecided {
+            (!has_error).then(|| (Self::Checker, violation.what.clone()))
+        } else {
+            Some((Self::Cluster, format!("violation of {violation}")))
         }
-        (Self::Cluster, format!("violation of {violation}"))
     }
 
     pub(crate) fn advice(self) -> &'static str {
@@ -157,6 +161,24 @@ pub(crate) fn write_page(test: &str, seed: u64, page: &str) -> io::Result<PathBu
         Ok(()) => Ok(path),
         Err(error) => {
             Err(io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undecided_history_is_no_pass_and_hides_no_error_of_the_application() {
+        for (invariant, has_error, expected) in [
+            (Invariant::Undecided, false, Some(Culprit::Checker)),
+            (Invariant::Undecided, true, None),
+            (Invariant::Linearizability, true, Some(Culprit::Cluster)),
+            (Invariant::Application, true, None),
+        ] {
+            let blamed = Culprit::of(&Violation::new(invariant, String::new()), has_error);
+            assert_eq!(blamed.map(|(culprit, _)| culprit), expected, "{invariant:?}");
         }
     }
 }

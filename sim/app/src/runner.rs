@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use quorate_seeds::selected_seeds;
-use quorate_sim::base::violation::Invariant;
 use quorate_sim::base::watchdog::{self, Limits};
 use quorate_sim::report::page::page;
 use quorate_sim::report::recorder::Recorder;
@@ -311,20 +310,18 @@ impl Test {
                 );
             }
         };
-        let (culprit, message, time) = match (&outcome.verdict, error) {
-            (Err(violation), Some(error)) if violation.invariant == Invariant::Undecided => {
-                (Culprit::Application, error, time)
+        let violation = outcome.verdict.as_ref().err();
+        let blamed = violation.and_then(|it| Culprit::of(it, error.is_some()));
+        let (culprit, message, time) = match (blamed, error) {
+            (Some((culprit, message)), _) => {
+                let micros = violation.and_then(|it| it.time).unwrap_or(outcome.simulated);
+                (culprit, message, Duration::from_micros(micros))
             }
-            (Err(violation), _) if violation.invariant != Invariant::Application => {
-                let time = Duration::from_micros(violation.time.unwrap_or(outcome.simulated));
-                let (culprit, message) = Culprit::of(violation);
-                (culprit, message, time)
-            }
-            (_, Some(error)) => {
+            (None, Some(error)) => {
                 outcome.history = None; // It would repeat each call, as its member saw it.
                 (Culprit::Application, error, time)
             }
-            (_, None) => return Ok(()),
+            (None, None) => return Ok(()),
         };
         let page =
             recorder.map(|it| page(&plan, &errors.replay_command, &outcome, &it.take().events));

@@ -206,13 +206,11 @@ impl Records {
                 return (Some((Culprit::Cluster, format!("panic in a checker at {panic}"))), None);
             }
         };
-        // The program's failure needs no verdict on the history.
-        let is_undecided = |violation: &Violation| violation.invariant == Invariant::Undecided;
         let violation = outcome.verdict.as_ref().err();
         let failure =
-            if let Some(violation) = violation.filter(|it| error.is_none() || !is_undecided(it)) {
+            if let Some(blamed) = violation.and_then(|it| Culprit::of(it, error.is_some())) {
                 recovery = tail.take();
-                Some(Culprit::of(violation))
+                Some(blamed)
             } else {
                 let warning = || Some(format!("warning: {}", findings.first()?.summary));
                 let Some(what) = error.clone().or_else(warning) else { return (None, None) };
