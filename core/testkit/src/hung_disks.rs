@@ -30,14 +30,16 @@ pub(crate) fn world(seed: u64) {
     match random.below(5) {
         0 => stall_followers(&mut random),
         1 => delay_new_term(&mut random),
-        _ => hang_follower(*pick(&mut random, &[Work::Wal, Work::Snapshot, Work::Apply])),
+        2 => hang_follower(Work::Wal, false),
+        _ => hang_follower(*pick(&mut random, &[Work::Wal, Work::Snapshot, Work::Apply]), true),
     }
 }
 
 /// A follower that the quorum has left behind must act as if it had no leader, but not too early.
-fn hang_follower(work: Work) {
+/// The leader of an older release sends no reports.
+fn hang_follower(work: Work, has_reports: bool) {
     let mut cluster = PromptCluster::new(3);
-    narrate!("this work of n2 hangs: {work:?}");
+    narrate!("this work of n2 hangs: {work:?}. Its leader sends reports: {has_reports}");
     let follower = &mut cluster.members[1];
     follower.held_writes = (work != Work::Apply).then(Vec::new);
     follower.held_entries = (work == Work::Apply).then(Vec::new);
@@ -54,7 +56,9 @@ fn hang_follower(work: Work) {
     for step in 1..=TIMEOUT_STEPS + 2 {
         let report = cluster.members[0].consensus.disk_report(NodeId(2));
         let follower = &mut cluster.members[1].consensus;
-        follower.report_peer_disks(NodeId(1), report);
+        if has_reports {
+            follower.report_peer_disks(NodeId(1), report);
+        }
         let hang = follower.tick_disks(STEP, [DISK; 2], 0).hang;
         if !(TIMEOUT_STEPS..=TIMEOUT_STEPS + 1).contains(&step) {
             let expected = (step > TIMEOUT_STEPS).then_some(expected);
@@ -76,6 +80,11 @@ fn stall_followers(random: &mut Random) {
         observer.tick(STEP, leader);
         let waited = observer.observe(leader, None).commit_wait_ms;
         expect_eq!(waited, step * STEP_MS, "the milliseconds that the entry has waited");
+    }
+    // No other member would serve its watchers better.
+    for _ in 0..2 * TIMEOUT_STEPS {
+        let hang = cluster.members[1].consensus.tick_disks(STEP, [DISK; 2], 0).hang;
+        expect_eq!(hang, None, "the hung work of a follower whose quorum waits too");
     }
 }
 

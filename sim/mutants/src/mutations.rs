@@ -208,7 +208,8 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_impl_item_fn(&mut self, it: &'ast syn::ImplItemFn) {
         // Invariant checks and `const fn`s are not mutated.
-        let is_check = it.sig.ident.to_string().starts_with("check_invariants");
+        let name = it.sig.ident.to_string();
+        let is_check = name.starts_with("check_invariants") || name == "audit";
         if it.sig.constness.is_none() && !is_test_only(&it.attrs) && !is_check {
             self.scoped(|this| visit::visit_impl_item_fn(this, it));
         }

@@ -20,7 +20,7 @@ const LONG_PREFIX: usize = 2500;
 pub fn world(seed: u64) {
     let (mut random, mut node) = (Random::new(seed), Node::new());
     let padding = "-".repeat(if random.below(4) == 0 { LONG_PREFIX } else { 0 });
-    let key = |number: u64| format!("k{:02}{padding}{}", number / 10, number % 10);
+    let key = |number: u64| format!("k{:03}{padding}{}", number / 3, number % 3);
     // The keys of each revision, from 0.
     let (mut past, mut oldest) = (vec![BTreeSet::new(); 2], 1);
     for step in 0..14 {

@@ -199,7 +199,10 @@ pub fn world(seed: u64) -> Option<&'static str> {
         );
         "whole"
     };
-    let log = vote_often(&history, &mut disk, log, seed);
+    let mut log = vote_often(&history, &mut disk, log, seed);
+    if random.below(2) == 0 {
+        log = append_older_entries(&history, &mut disk, log);
+    }
     let stored = if log.base.index > stored.index { log.base } else { stored };
     corrupt_again(&history, disk.clone(), stored, &mut random);
     corrupt_temporarily(&history, disk.clone(), stored, &mut random);
@@ -269,6 +272,20 @@ fn vote_often(history: &History, disk: &mut Disk, mut log: Recovered, seed: u64)
         lost_through,
         "seed {seed}: the last acknowledged entry after a restart"
     );
+    log
+}
+
+/// Appends entries of a term before that of the lost ones. However long the log gets, it is less
+/// up-to-date than they were (§5.4.1).
+fn append_older_entries(history: &History, disk: &mut Disk, mut log: Recovered) -> Recovered {
+    let last = log.entries.last().map_or(log.base, |entry| entry.id());
+    let Some(lost) = log.lost_through.filter(|lost| lost.term > last.term) else { return log };
+    for (number, index) in (1..).zip(last.index.0 + 1..=lost.index.0.max(last.index.0) + 6) {
+        let older = entry(index, last.term.0, b"an entry of an earlier leader");
+        run(disk, &mut log.wal, &[write(number, log.hard, vec![older])]);
+    }
+    let log = reopen(disk, history.layout);
+    expect_eq!(log.lost_through, Some(lost), "the recorded loss after entries of an earlier term");
     log
 }
 

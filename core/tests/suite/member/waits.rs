@@ -108,7 +108,8 @@ fn proposals_waiting_for_a_leader_are_bounded_and_time_out() {
 fn large_puts_accepted(node: &mut SingleMember) -> usize {
     let put = PutRequest { value: vec![0; 32 << 20].into(), ..Default::default() };
     let put = Action::Put(PutRequest { key: "key".into(), ..put });
-    let put = request::command(id(1).into(), put, Seconds(2), RequestLimits::LARGEST).unwrap();
+    let limits = RequestLimits { bytes: 64 << 20, ..RequestLimits::USUAL };
+    let put = request::command(id(1).into(), put, Seconds(2), limits).unwrap();
     let mut is_accepted = || {
         let put = node.call(|_| put.clone());
         let mut outputs = Vec::new();
