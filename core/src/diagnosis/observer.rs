@@ -262,3 +262,20 @@ impl Observations {
         self.0.values().map(|(it, at)| Observation { age_ms: age(at), ..it.clone() }).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn elections_are_forgotten_after_the_window() {
+        let mut elections = Elections::default();
+        for (term, at) in [(1, 0), (2, 1000), (3, 2000)] {
+            elections.on_leader(Term(term), at, 1000);
+        }
+        for (now, count) in [(6000, 2), (6001, 1), (7001, 0)] {
+            elections.expire(now, 5000);
+            assert_eq!(elections.times.len(), count, "at {now} ms");
+        }
+    }
+}

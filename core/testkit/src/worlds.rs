@@ -248,7 +248,7 @@ pub const ALL: &[World] = &[
     World {
         name: "shutdown",
         run: shutdown::world,
-        guarantee: "a stopping member completes its pending requests, unless they take too long",
+        guarantee: "a stopping member waits for its pending requests, and transfers its leadership",
     },
     World {
         name: "slow responses",

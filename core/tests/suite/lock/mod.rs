@@ -19,7 +19,9 @@
 
 mod world;
 
-use quorate_core::api::etcdserverpb::LeaseRevokeRequest;
+use quorate_core::api::etcdserverpb::{LeaseRevokeRequest, WatchResponse};
+use quorate_core::api::mvccpb::event::EventType;
+use quorate_core::api::mvccpb::{Event, KeyValue};
 use quorate_core::api::v3electionpb::{LeaderRequest, ProclaimRequest, ResignRequest};
 use quorate_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use quorate_core::api::wire::command::Action;
@@ -278,6 +280,25 @@ fn a_call_without_a_lease_grants_one() {
     );
     harness.calls.get_mut("b").unwrap().give_up();
     assert_transcript(&mut harness, &["b: revoke 99"]);
+}
+
+#[test]
+fn an_observer_ignores_a_candidate_that_its_own_transaction_deletes() {
+    let event = |kind: EventType| {
+        let kv = KeyValue { key: "e/a".into(), mod_revision: 2, ..Default::default() };
+        Event { r#type: kind.into(), kv: Some(kv), prev_kv: None }
+    };
+    for (events, is_leader) in [
+        (vec![event(EventType::Put)], true),
+        (vec![event(EventType::Put), event(EventType::Delete)], false),
+    ] {
+        let mut harness = LockHarness::new();
+        harness.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
+        harness.run();
+        let observer = harness.calls.get_mut("o").unwrap();
+        observer.on_watch_response(&WatchResponse { events, ..Default::default() });
+        assert_eq!(matches!(observer.next(), Next::Tell(Ok(_))), is_leader);
+    }
 }
 
 /// An observer receives each leader and each of its values, and only the leader can proclaim.

@@ -32,7 +32,6 @@ pub(crate) fn find(
 ) -> Found {
     let range = RangeRequest { serializable: true, ..range.clone() };
     let (limits, bypass) = (Limits { page: 50, ..LIMITS }, CacheBypass::default());
-    bypass.offer(&Values::deferred(), || Some(true)); // An earlier load has filled the cache.
     let mut route = Route::new(Call::of_client(Request::Range(range)), false, &limits).unwrap();
     *route.values() = Values::deferred().streaming_after(500);
     while route.next() == Next::ReadStore {
@@ -59,12 +58,14 @@ pub(crate) fn send(
     max: usize,
 ) -> Result<Vec<u8>, ValuesRemoved> {
     let (mut sent, mut values, len) = (Vec::new(), Values::deferred(), message.len());
+    let bypass = CacheBypass::default();
+    bypass.offer(&values, || Some(true)); // An earlier load has filled the cache.
     while !message.is_empty() {
         match message.next_piece(|| &*store, max, &mut values) {
             Poll::Ready(piece) => sent.extend(piece?),
             Poll::Pending => {
                 values.load();
-                store.cache(&values);
+                bypass.offer(&values, || Some(store.cache(&values)));
             }
         }
     }
