@@ -192,8 +192,8 @@ track-record: ## Measure the planted bugs that re-create public ones, for docs/t
 mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 SINCE=commit ONLY=3,7)
 	cargo run -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY)) $(call option,--since,SINCE)
 
-coverage: ## Run many seeds, and list the lines of the core that none has reached (SEEDS=1..10001)
-	@sim/coverage.sh $(if $(filter-out file,$(origin SEEDS)),$(SEEDS),1..10001)
+coverage: ## Check that the default seeds reach all of the core, or list what other seeds miss (SEEDS=1..10001)
+	@sim/coverage.sh $(if $(filter-out file,$(origin SEEDS)),$(SEEDS))
 
 fuzz: ## Fuzz the parsers (TARGET=name SECONDS=120 INPUT=file)
 	@TIME="$(SECONDS)" sim/fuzz/fuzz.sh

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Reports the lines of the core that a range of seeds does not execute. `make coverage` runs it.
+# Measures which code of the core the seeds execute. `make coverage` runs it.
 #
-#   sim/coverage.sh 1..10001
+#   sim/coverage.sh             the default seeds, which must reach all but the listed exceptions
+#   sim/coverage.sh 1..10001    other seeds, for which it lists the unreached lines
 set -euo pipefail
-seeds=${1:?usage: sim/coverage.sh FIRST..END}
+seeds=${1:-1..1001}
 cd "$(dirname "$0")/.."
 
 if ! cargo llvm-cov --version >/dev/null 2>&1; then
@@ -15,6 +16,8 @@ END
   exit 2
 fi
 
+# A report includes every binary in this directory, so it must not have those of tests.
+export CARGO_LLVM_COV_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/coverage
 run=(cargo llvm-cov run --no-report -p quorate-sim)
 # Build the simulator once, before the workers start.
 "${run[@]}" -- --help >/dev/null
@@ -26,6 +29,10 @@ seq 0 $((workers - 1)) |
   status=1
 
 report=(cargo llvm-cov report --ignore-filename-regex '/(sim|sim/bugs|testkit|jepsen-like-checks)/src/')
-"${report[@]}" --show-missing-lines
 "${report[@]}" --html
+if [ $# = 0 ]; then
+  "${report[@]}" --json | python3 sim/coverage.py
+else
+  "${report[@]}" --show-missing-lines
+fi
 exit "$status"

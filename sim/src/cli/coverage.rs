@@ -23,7 +23,7 @@ const REPLAY_EVERY: u64 = 100;
 #[derive(Args)]
 pub(crate) struct CoverageArgs {
     /// A seed, or a range such as 1..1000 (the end is exclusive).
-    #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..10001")]
+    #[arg(long, value_parser = quorate_seeds::parse_seeds, default_value = "1..1001")]
     seeds: Range<u64>,
     /// Index of this process among --workers, starting at 0.
     #[arg(long, hide = true, default_value_t = 0)]
