@@ -60,6 +60,7 @@ fn hang_follower(work: Work, has_reports: bool) {
             follower.report_peer_disks(NodeId(1), report);
         }
         let hang = follower.tick_disks(STEP, [DISK; 2], 0).hang;
+        narrate!("after {} ms, n2 reports this hung work: {hang:?}", step * STEP_MS);
         if !(TIMEOUT_STEPS..=TIMEOUT_STEPS + 1).contains(&step) {
             let expected = (step > TIMEOUT_STEPS).then_some(expected);
             expect_eq!(hang, expected, "the hung work after {} ms", step * STEP_MS);
@@ -84,6 +85,7 @@ fn stall_followers(random: &mut Random) {
     // No other member would serve its watchers better.
     for _ in 0..2 * TIMEOUT_STEPS {
         let hang = cluster.members[1].consensus.tick_disks(STEP, [DISK; 2], 0).hang;
+        narrate!("{STEP_MS} ms pass, and n2 reports this hung work: {hang:?}");
         expect_eq!(hang, None, "the hung work of a follower whose quorum waits too");
     }
 }
@@ -107,6 +109,7 @@ fn delay_new_term(random: &mut Random) {
     cluster.put(1);
     let follower = &mut cluster.members[1];
     for _ in 0..10 + random.below(30) {
+        narrate!("n2 receives a heartbeat, and {STEP_MS} ms pass");
         follower.handle(heartbeat());
         follower.handle(Input::Tick(STEP));
     }

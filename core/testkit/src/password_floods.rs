@@ -90,6 +90,7 @@ impl Member {
     fn submit(&mut self, source: u64, password: u64) -> Option<Attempt> {
         self.attempts += 1;
         let attempt = Attempt(self.attempts);
+        narrate!("  attempt {} arrives from source {source}", self.attempts);
         self.queue.arrive(attempt, Source(source), "ann", unique_guess(password)).ok()?;
         Some(attempt)
     }

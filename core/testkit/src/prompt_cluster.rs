@@ -11,6 +11,7 @@ use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::{Wal, Write};
 
+use crate::narration::brief;
 use crate::single_member::{bootstrap_member, propose};
 use crate::store::harness::put;
 
@@ -122,9 +123,13 @@ impl PromptCluster {
     ) -> Option<RequestOutcome> {
         self.requests += 1;
         let id = RequestId { member: NodeId(member as u64 + 1), boot: 1, n: self.requests };
-        self.handle(member, Input::Request(id, request(id)));
+        let input = Input::Request(id, request(id));
+        narrate!("n{} receives {input}", member + 1);
+        self.handle(member, input);
         let mut responses = self.members[member].responses.drain(..);
-        responses.find(|(other, _)| *other == id).map(|(_, outcome)| outcome)
+        let result = responses.find(|(other, _)| *other == id).map(|(_, outcome)| outcome);
+        narrate!("  -> {}", brief(&result));
+        result
     }
 
     pub(crate) fn put(&mut self, member: usize) -> Option<RequestOutcome> {

@@ -36,6 +36,7 @@ fn drain(random: &mut Random) {
     narrate!("a request is pending from tick {arrives} to tick {completes}");
     let (mut drain, mut now) = (RequestDrain::default(), 0);
     while drain.wait(Ticks(now.min(1)), usize::from((arrives..completes).contains(&now))) {
+        narrate!("  the member waits at tick {now}");
         now += 1;
         assert!(now <= TIMEOUT, "the member still waits after {TIMEOUT} ticks");
     }
