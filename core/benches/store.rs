@@ -17,7 +17,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
-use quorate_core::store::{FULL_BATCH_BYTES, Image, InParts, Loader, Step, Store};
+use quorate_core::store::{FULL_BATCH_BYTES, Image, Loader, RecordResponse, Step, Store};
 use quorate_testkit::store::harness::{all, delete, entry, one, read, read_in_steps};
 
 const KEYS: u64 = 1_000_000;

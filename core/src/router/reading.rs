@@ -22,8 +22,8 @@ use crate::api::{
 };
 use crate::member::View;
 use crate::store::{
-    Cursor, HashCursor, HashStep, InParts, KvHash, Step, Store, StreamCursor, StreamStep, Target,
-    TxnCursor, TxnStep, Values, alarm_name,
+    Cursor, HashCursor, HashStep, KvHash, RecordResponse, Step, Store, StreamCursor, StreamStep,
+    Target, TxnCursor, TxnStep, Values, alarm_name,
 };
 use crate::types::{LeaseId, LeaseLife};
 use crate::version::Release;

@@ -79,9 +79,9 @@ pub use self::lease::Span;
 pub use self::load::Loader;
 pub use self::loads::{CacheBypass, LoadQueue, QueuedLoad};
 pub use self::mvcc::{
-    Archive, Cursor, Detail, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind,
-    KvHash, LazyMessage, Left, PIECE_BYTES, Pin, Recent, Record, Revision, Step, StreamCursor,
-    StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written, blocking,
+    Archive, Cursor, Detail, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, Kind, KvHash,
+    LazyMessage, Left, PIECE_BYTES, Pin, Recent, Record, RecordResponse, Revision, Step,
+    StreamCursor, StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written, blocking,
 };
 pub(crate) use self::mvcc::{KeySpace, Reference, Scope, Selection, sending_memory};
 pub use self::mvcc::{Spill, SpillFile};

@@ -21,17 +21,16 @@ use quorate_core::router::{
     Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Route, WaitLimits,
     Waiters, WriteCapacity,
 };
-use quorate_core::store::{InParts, Step, Store};
+use quorate_core::store::{RecordResponse, Step, Store};
 use quorate_core::types::{
     Index, LeaseCounts, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term,
 };
+use quorate_testkit::single_member::LIMITS;
 use quorate_testkit::single_member::propose;
 use quorate_testkit::store::harness::Node;
 
 /// A ready member of a healthy cluster.
 const READY: MemberState = MemberState { ready: true, has_leader: true, learner: false };
-pub(crate) const LIMITS: Limits =
-    Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 
 fn id(n: u64) -> RequestId {
     RequestId { member: NodeId(1), boot: 1, n }

@@ -10,7 +10,7 @@ use prost::Message as _;
 use quorate_core::api::etcdserverpb::{RangeResponse, TxnResponse};
 use quorate_core::api::{Response as Applied, Unavailable, short_header};
 use quorate_core::router::Response;
-use quorate_core::store::{Found, FoundTxn, InParts, OmittedPairs, Values};
+use quorate_core::store::{Found, FoundTxn, OmittedPairs, RecordResponse, Values};
 use quorate_core::types::RequestId;
 
 use super::body::Body;

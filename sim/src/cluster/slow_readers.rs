@@ -11,7 +11,7 @@ use std::task::Poll;
 use quorate_core::api::{Failure, Unavailable, short_header};
 use quorate_core::limits::LoadKind;
 use quorate_core::router::{Call, Request, Response, Route};
-use quorate_core::store::{InParts, LazyMessage, Pin, Record, Values};
+use quorate_core::store::{LazyMessage, Pin, Record, RecordResponse, Values};
 use quorate_timeline::Category;
 
 use super::event::ReadEvent;

@@ -80,7 +80,7 @@ pub use self::pairs::PIECE_BYTES;
 pub(crate) use self::pairs::{Pairs, Reference, sending_memory};
 pub use self::pins::{Freeze, Pin};
 pub use self::range::{Cursor, Step};
-pub use self::range_result::{Found, InParts};
+pub use self::range_result::{Found, RecordResponse};
 pub use self::range_stream::{StreamCursor, StreamStep};
 pub use self::read_txn::{TxnCursor, TxnStep};
 pub(crate) use self::record::View;

@@ -27,7 +27,7 @@ const PAIR: u8 = 0x12;
 const MAX_EXACT_CLAIM: usize = 16_384;
 
 /// A response whose key-values are encoded by copying their records.
-pub trait InParts {
+pub trait RecordResponse {
     /// Returns the header revision.
     fn revision(&self) -> i64;
 
@@ -139,7 +139,7 @@ impl Found {
     }
 }
 
-impl InParts for Found {
+impl RecordResponse for Found {
     fn revision(&self) -> i64 {
         self.revision
     }

@@ -15,7 +15,7 @@ use bytes::BufMut;
 use prost::Message;
 use prost::encoding::encode_varint;
 
-use super::range_result::{Found, InParts};
+use super::range_result::{Found, RecordResponse};
 use super::{LazyMessage, sending_memory};
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
@@ -98,7 +98,7 @@ impl FoundTxn {
     }
 }
 
-impl InParts for FoundTxn {
+impl RecordResponse for FoundTxn {
     fn revision(&self) -> i64 {
         self.header.map_or(0, |header| header.revision)
     }

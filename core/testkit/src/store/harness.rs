@@ -17,8 +17,8 @@ use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request::RequestOutcome;
 use quorate_core::store::{
-    Batch, Damage, Detail, Effects, FULL_BATCH_BYTES, Image, InParts, Left, Loader, Revision, Row,
-    Step, Store, TxnStep,
+    Batch, Damage, Detail, Effects, FULL_BATCH_BYTES, Image, Left, Loader, RecordResponse,
+    Revision, Row, Step, Store, TxnStep,
 };
 use quorate_core::types::{Index, NodeId, RequestId, Term};
 
@@ -224,7 +224,7 @@ pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeRes
 }
 
 /// Encodes a response, and checks its announced length.
-fn encode(found: &impl InParts, header: Option<ResponseHeader>) -> Vec<u8> {
+fn encode(found: &impl RecordResponse, header: Option<ResponseHeader>) -> Vec<u8> {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
     found.encode(header, &mut bytes);
     expect_eq!(bytes.len(), length, "the encoded length");

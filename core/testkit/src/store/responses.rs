@@ -14,10 +14,9 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{RequestError, short_header};
 use quorate_core::random::Random;
-use quorate_core::request::{RequestLimits, RequestOutcome};
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Call, Limits, Next, Request, Response, Route};
-use quorate_core::store::{Image, InParts, LazyMessage, Left, OmittedPairs, Store, Values};
-use quorate_core::types::Seconds;
+use quorate_core::store::{Image, LazyMessage, Left, OmittedPairs, RecordResponse, Store, Values};
 
 use super::cached::{Cached, draw_action};
 use super::generator::Draw;
@@ -71,7 +70,7 @@ impl Trial {
             unwritten_bytes: 0,
             plain: Node::named("replica"),
             draw: Draw { random, keys },
-            limits: Limits { lease_floor: Seconds(1), requests: RequestLimits::USUAL, page },
+            limits: Limits { page, ..crate::single_member::LIMITS },
         }
     }
 

@@ -15,14 +15,15 @@ use quorate_core::random::Random;
 use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Call, Limits, Next, Request, Response as Routed, Route};
 use quorate_core::store::{
-    CacheBypass, Found, Held, InParts, LazyMessage, OmittedPairs, Store, Values, ValuesRemoved,
+    CacheBypass, Found, Held, LazyMessage, OmittedPairs, RecordResponse, Store, Values,
+    ValuesRemoved,
 };
 use quorate_core::types::{NodeId, RequestId};
+use quorate_testkit::single_member::LIMITS;
 use quorate_testkit::store::cached::{Cached, filled};
 use quorate_testkit::store::harness::{Node, all, delete, put};
 
 use super::cache::txn;
-use crate::router::LIMITS;
 
 /// Reads a range as the server does. `reserve` decides on its memory.
 pub(crate) fn find(

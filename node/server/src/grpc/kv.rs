@@ -15,7 +15,7 @@ use quorate_common::grpc::request_body::RequestBody;
 use quorate_core::api::etcdserverpb::ResponseHeader;
 use quorate_core::api::{Failure, Response as Applied, Unavailable};
 use quorate_core::router::{Call, Request as RouterRequest, Response as RouterResponse};
-use quorate_core::store::{Found, FoundTxn, InParts, LazyMessage};
+use quorate_core::store::{Found, FoundTxn, LazyMessage, RecordResponse};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
@@ -128,7 +128,7 @@ fn encode(
 }
 
 /// Encodes the result of a range or a read-only transaction.
-fn encode_found<T: InParts>(
+fn encode_found<T: RecordResponse>(
     found: T,
     header: Option<ResponseHeader>,
     is_streamed: bool,

@@ -14,7 +14,7 @@ use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::{
     Call, Next, Request as RouterRequest, Response as RouterResponse, Route,
 };
-use quorate_core::store::{InParts, LazyMessage, ValuesRemoved};
+use quorate_core::store::{LazyMessage, RecordResponse, ValuesRemoved};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;

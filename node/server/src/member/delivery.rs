@@ -1,7 +1,7 @@
 //! What accompanies a response from the start of its call until it is sent.
 
 use quorate_core::router::Response;
-use quorate_core::store::{InParts, OmittedPairs};
+use quorate_core::store::{OmittedPairs, RecordResponse};
 
 use crate::diagnostics::slow::Report;
 use crate::responses::{Client, Reservation};

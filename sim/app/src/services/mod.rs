@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use quorate_core::api::etcdserverpb::{RangeResponse, RangeStreamResponse, StatusResponse};
 use quorate_core::api::{Code, Failure, Response as Applied, Unavailable};
 use quorate_core::router::{KeepAliveLimits, Request, Response};
-use quorate_core::store::InParts;
+use quorate_core::store::RecordResponse;
 use quorate_core::types::LeaseId;
 use quorate_core::watch::WatchInput;
 use tokio::sync::mpsc;

@@ -15,7 +15,7 @@ use quorate_core::api::etcdserverpb::{Compare, RangeRequest, RangeResponse, Resp
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Failure, RequestError};
 use quorate_core::router::Response;
-use quorate_core::store::{InParts, Step};
+use quorate_core::store::{RecordResponse, Step};
 
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
@@ -159,7 +159,11 @@ fn check_compares(
 }
 
 /// Checks that encoding a response by copying its records yields the regular encoding.
-fn check_encoded(found: &impl InParts, header: Option<ResponseHeader>, response: &impl Message) {
+fn check_encoded(
+    found: &impl RecordResponse,
+    header: Option<ResponseHeader>,
+    response: &impl Message,
+) {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
     found.encode(header, &mut bytes);
     assert_eq!(

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::response_op::Response as Operation;
 use quorate_core::api::etcdserverpb::{ResponseHeader, TxnResponse, WatchCreateRequest};
 use quorate_core::api::{RequestError, Response as Applied, Subject, V2Reason, V2Response};
 use quorate_core::router::Response;
-use quorate_core::store::{InParts, Store};
+use quorate_core::store::{RecordResponse, Store};
 use quorate_core::watch::{CreateRequest, WatchRejection};
 use tonic::{Code, Status};
 

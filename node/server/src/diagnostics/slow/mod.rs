@@ -27,7 +27,7 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::{Failure, METHODS, Method, Response as Applied};
 use quorate_core::raft::Entry;
 use quorate_core::router::Response;
-use quorate_core::store::{InParts, OmittedPairs};
+use quorate_core::store::{OmittedPairs, RecordResponse};
 
 pub(crate) use self::summary::Summary;
 
