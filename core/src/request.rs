@@ -384,12 +384,8 @@ fn split_requester(command: &[u8]) -> Option<(RequestId, &[u8])> {
     Some((RequestId { member, boot: u64::from_le_bytes(*boot), n }, rest))
 }
 
-fn propose(
-    origin: impl Into<Origin>,
-    action: Action,
-    limits: RequestLimits,
-) -> Result<Request, RequestError> {
-    propose_at(origin.into(), action, limits, FeatureLevel::BASE)
+fn propose(origin: Origin, action: Action, limits: RequestLimits) -> Result<Request, RequestError> {
+    propose_at(origin, action, limits, FeatureLevel::BASE)
 }
 
 fn propose_at(

@@ -98,3 +98,15 @@ impl Record {
         self.is_dirty = true;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_generation_that_is_no_longer_recorded_does_not_return() {
+        let mut record = Record::default();
+        record.set_defective(GenerationId(1));
+        assert!(record.generations().is_empty() && !record.is_dirty);
+    }
+}

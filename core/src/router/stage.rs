@@ -120,13 +120,14 @@ impl Stage {
         mem::replace(self, Self::Finished)
     }
 
-    /// Returns the method and target to authorize, or `None` if this stage does not access the
-    /// store.
-    pub(crate) fn target(&self) -> Option<(Method, Target<'_>)> {
+    /// Returns the method and target to authorize, for a stage that accesses the store.
+    pub(crate) fn target(&self) -> (Method, Target<'_>) {
         match self {
-            Self::Propose(proposal) => command_target(&proposal.action),
-            Self::Transfer(_) => Some((Method::MoveLeader, Target::Nothing)),
-            Self::Read(read) => Some(read.target()),
+            Self::Propose(proposal) => {
+                command_target(&proposal.action).expect("a client can send it")
+            }
+            Self::Transfer(_) => (Method::MoveLeader, Target::Nothing),
+            Self::Read(read) => read.target(),
             Self::Proposed(_)
             | Self::NoSpace
             | Self::SoleVoterRead(_)
@@ -136,7 +137,7 @@ impl Stage {
             | Self::Send(..)
             | Self::Verify(..)
             | Self::Done(_)
-            | Self::Finished => None,
+            | Self::Finished => panic!("{self:?} reads nothing"),
         }
     }
 }

@@ -135,7 +135,8 @@ impl WatchActor {
     }
 
     fn fetch(&mut self, store: &impl StoreAccess, dispatch: &mut Dispatch) {
-        let (Some(fetch), Some(values)) = (self.pending_fetch, &mut self.values) else { return };
+        let fetch = self.pending_fetch.expect("a fetch is pending");
+        let values = self.values.as_mut().expect("no load has the values");
         match store.read(fetch, &self.hub.audience(fetch), values) {
             Fetched::Ready(history) => self.deliver(history, dispatch),
             Fetched::Omitting(history, omitted) => {

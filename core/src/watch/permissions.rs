@@ -41,9 +41,7 @@ impl Hub {
 
     pub(super) fn cancel_with_reason(&mut self, id: WatcherId, reason: &str) {
         let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
-        if let Some(open) = self.streams.get_mut(&stream) {
-            open.remove_canceled(watch_id);
-        }
+        self.streams.get_mut(&stream).expect("a watcher has a stream").remove_canceled(watch_id);
         self.remove_watcher(id);
         let response = WatchResponse {
             watch_id: watch_id.0,

@@ -11,15 +11,16 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Credentials, KeyRange, Login, RequestError, Subject, TokenId};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
-use quorate_core::request::{Request as ConsensusRequest, RequestLimits, RequestOutcome};
+use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::{Call, Caller, Limits, Next, Request, Route, WriteCapacity};
 use quorate_core::store::Store;
-use quorate_core::types::{LeaseId, NodeId, Seconds};
+use quorate_core::types::{LeaseId, NodeId};
 
+use crate::single_member;
 use crate::store::auth::{add_role, certificate, change, grant_permission, with_auth_enabled};
 use crate::store::harness::{Node, one, outcome, pick, put, request_id};
 
-const LIMITS: Limits = Limits { lease_floor: Seconds(1), requests: RequestLimits::USUAL, page: 10 };
+const LIMITS: Limits = Limits { page: 10, ..single_member::LIMITS };
 const TOKEN: TokenId = TokenId([1; 32]);
 /// The keys that the user may access, and may not. Each has the lease of its position.
 const KEYS: [&str; 2] = ["permitted", "secret"];

@@ -38,7 +38,7 @@ mod log_output;
 mod lost_directory;
 pub mod migration;
 mod password_floods;
-mod prompt_cluster;
+pub mod prompt_cluster;
 pub mod proxy;
 pub mod raft;
 pub mod requests;

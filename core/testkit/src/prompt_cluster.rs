@@ -17,7 +17,7 @@ use crate::store::harness::put;
 
 pub(crate) const SECOND_BOOT: u64 = 2;
 
-pub(crate) struct Process {
+pub struct Process {
     pub consensus: Consensus,
     pub store: Store,
     /// Every entry that it has applied.
@@ -30,7 +30,7 @@ pub(crate) struct Process {
 }
 
 /// Member 1, at position 0, is the leader.
-pub(crate) struct PromptCluster {
+pub struct PromptCluster {
     pub members: Vec<Process>,
     /// The messages that the network drops.
     pub loses: fn(&Envelope) -> bool,
@@ -86,7 +86,7 @@ impl Process {
 }
 
 impl PromptCluster {
-    pub(crate) fn new(voters: u64) -> Self {
+    pub fn new(voters: u64) -> Self {
         let start = |id| {
             let (member, wal, store) = bootstrap_member(NodeId(id), voters);
             let consensus = Consensus::new(member);
@@ -116,7 +116,7 @@ impl PromptCluster {
     }
 
     /// Makes a request at a member. Returns its result, unless it has to wait.
-    pub(crate) fn request(
+    pub fn request(
         &mut self,
         member: usize,
         request: impl FnOnce(RequestId) -> Request,

@@ -7,10 +7,14 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::member::{Config, Input, Member, Output};
 use quorate_core::raft::{self, Entry};
 use quorate_core::request::{self, Request, RequestLimits};
+use quorate_core::router::Limits;
 use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, Index, NodeId, RequestId, Seconds, Term, Ticks};
 use quorate_core::wal::{self, FileOp, Found, Identity, Layout, ReadDisk, Wal};
 
+/// The usual limits of requests. Pages are tiny, so that a read takes several steps.
+pub const LIMITS: Limits =
+    Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 const LAYOUT: Layout = Layout { segment_size: 64 << 20 };
 
 /// The first voter of a cluster whose other voters, if any, never respond. Disk writes complete
@@ -101,7 +105,7 @@ impl SingleMember {
 
 /// Validates a command, with the default limits.
 pub fn propose(id: RequestId, action: Action) -> Result<Request, RequestError> {
-    request::command(id.into(), action, Seconds(2), RequestLimits::USUAL)
+    request::command(id.into(), action, LIMITS.lease_floor, LIMITS.requests)
 }
 
 /// Returns the ID of this member's `n`th request.

@@ -167,3 +167,18 @@ fn a_wrong_password_is_forgotten_ten_minutes_after_its_last_use() {
         [false, true, true, false]
     );
 }
+
+#[test]
+fn a_full_history_of_failures_forgets_those_that_have_expired() {
+    let mut queue = AuthQueue::new(1);
+    let fail = |queue: &mut AuthQueue, attempt, source| {
+        arrive(queue, &[(attempt, source, "root")]);
+        assert_eq!(queue.begin(), Some(Attempt(attempt)));
+        queue.finish(Attempt(attempt), false);
+    };
+    (1..=8192).for_each(|n| fail(&mut queue, n, Source(n.into())));
+    queue.tick(Ticks::from_millis(700_000));
+    fail(&mut queue, 9000, B);
+    arrive(&mut queue, &[(9001, B, "root")]);
+    assert_eq!(queue.next_wakeup(), Some(Ticks(10)), "the pause after a first failure");
+}

@@ -2,11 +2,8 @@
 
 use quorate_core::api::etcdserverpb::PutRequest;
 use quorate_core::api::{Credentials, TokenId};
-use quorate_core::request::RequestLimits;
-use quorate_core::router::{Call, Caller, Limits, Next, Request, Route};
-use quorate_core::types::Seconds;
-
-const LIMITS: Limits = Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
+use quorate_core::router::{Call, Caller, Next, Request, Route};
+use quorate_testkit::single_member::LIMITS;
 
 /// Auth may just have been enabled through another member, which issued the token. Without the
 /// lookup, the command would run anonymously.

@@ -116,6 +116,10 @@ fn sentences() {
         it.0[0].release = "0.6.0".into();
         it.0[1].release = "0.6.0".into();
     });
+    case("NOSPACE for a full disk", 3, &[1], |it| {
+        it.0[0].alarms = vec![AlarmMember { member_id: 2, alarm: 1 }];
+        it.0[1].is_below_reserve = true;
+    });
     case("an alarm that one member has not applied", 3, &[3], |it| {
         (it.0[0].applied, it.0[0].alarms) = (1, vec![AlarmMember { member_id: 2, alarm: 2 }]);
     });

@@ -209,7 +209,8 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     fn visit_impl_item_fn(&mut self, it: &'ast syn::ImplItemFn) {
         // Invariant checks and `const fn`s are not mutated.
         let name = it.sig.ident.to_string();
-        let is_check = name.starts_with("check_invariants") || name == "audit";
+        let is_check = name.starts_with("check_invariants")
+            || ["audit", "check_successor", "check_succeeds"].contains(&name.as_str());
         if it.sig.constness.is_none() && !is_test_only(&it.attrs) && !is_check {
             self.scoped(|this| visit::visit_impl_item_fn(this, it));
         }

@@ -51,9 +51,8 @@ impl<E: LogEntry> Backpressure<E> {
     /// Handles the deferred request as a delayed message. If later requests were dropped, rejects
     /// the most recent one, which makes the leader resend them immediately.
     pub(crate) fn resume<M>(&mut self, node: &mut Node<E, M>) {
-        let Some(Deferred { term, prev_log, entries, latest }) = self.deferred.take() else {
-            return;
-        };
+        let Deferred { term, prev_log, entries, latest } =
+            self.deferred.take().expect("a request is deferred");
         let Some(leader) = node.leader_id.filter(|_| term == node.current_term) else { return };
         let request = |prev_log, entries| AppendEntries {
             prev_log,

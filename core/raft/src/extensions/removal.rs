@@ -68,7 +68,7 @@ impl Removal {
 
     /// Once the leader's membership is committed, announces that to the nodes outside it.
     pub(crate) fn finish<E: LogEntry, M>(node: &mut Node<E, M>) {
-        let Some(noop_index) = node.noop_index() else { return };
+        let noop_index = node.noop_index().expect("the node is the leader");
         // An entry of this term also replaces any uncommitted membership that a node still holds.
         let leader_commit = node.log.membership_index().max(noop_index);
         if !node.config.retire_removed_nodes || node.log.commit_index() < leader_commit {

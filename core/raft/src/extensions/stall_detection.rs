@@ -24,7 +24,7 @@ pub(crate) struct StallDetector {
 
 impl StallDetector {
     pub(crate) fn tick<E: LogEntry, M>(node: &mut Node<E, M>) {
-        let Role::Leader(leader) = &mut node.role else { return };
+        let leader = node.role.expect_leader();
         let (stalls, applied) = (&mut leader.stalls, node.last_applied);
         stalls.disk.tick(node.log.durable_index(), node.log.commit_index());
         stalls.apply.tick(applied, node.log.applying_index().min(applied.next()));

@@ -14,7 +14,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Node, Role};
+use super::Node;
 use crate::{Index, LogEntry, NodeId, Progress, Quorum};
 
 impl<E: LogEntry, M> Node<E, M> {
@@ -23,9 +23,9 @@ impl<E: LogEntry, M> Node<E, M> {
         if self.log.commit_index() < self.log.last().index {
             self.maybe_commit();
         }
-        let Role::Leader(leader) = &self.role else { return };
         let own = self.match_index(self.id()).min(self.log.commit_index());
-        let everywhere = leader.followers.values().map(Progress::match_index).fold(own, Index::min);
+        let followers = self.role.expect_leader().followers.values();
+        let everywhere = followers.map(Progress::match_index).fold(own, Index::min);
         self.replicated_index = self.replicated_index.max(everywhere);
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct SnapshotSender {
 impl SnapshotSender {
     /// Starts or continues a transfer if follower `to` needs one.
     pub(crate) fn send_snapshot<E: LogEntry, M>(&mut self, node: &mut Node<E, M>, to: NodeId) {
-        let Some(progress) = node.role.progress_mut(to) else { return };
+        let progress = node.role.progress_mut(to).expect("the leader tracks this follower");
         if progress.has_probe_in_transit() {
             return; // Its entries may make a snapshot unnecessary.
         }

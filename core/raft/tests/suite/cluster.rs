@@ -94,7 +94,7 @@ impl Cluster {
         }
     }
 
-    fn perform(&mut self, n: usize, output: Output) {
+    pub(crate) fn perform(&mut self, n: usize, output: Output) {
         let (raft, applier, disk) = (&mut self.nodes[n], &mut self.appliers[n], &mut self.disks[n]);
         match output {
             Output::Persist(write) => {

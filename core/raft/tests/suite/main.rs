@@ -7,3 +7,4 @@ mod guide;
 mod membership;
 mod misuse;
 mod settings;
+mod snapshots;

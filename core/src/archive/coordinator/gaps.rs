@@ -105,12 +105,13 @@ impl Gaps {
     }
 
     pub(crate) fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
-        let Some(search) = &mut self.search else { return };
-        if let Response::Generations(mut ids) = response {
+        let search = self.search.as_mut().expect("a search has requested this");
+        if let Response::Generation(generation) = response {
+            search.add(&generation, cx);
+        } else {
+            let mut ids = response.into_generations();
             ids.retain(|id| id.0 != search.joint.generation);
             search.to_inspect = Some(ids);
-        } else if let Response::Generation(generation) = response {
-            search.add(&generation, cx);
         }
         let is_finished =
             |search: &mut Search| search.to_inspect.as_ref().is_some_and(Vec::is_empty);
@@ -140,7 +141,7 @@ impl Gaps {
 
 impl Search {
     fn add(&mut self, generation: &Generation, cx: &Context) {
-        let Some(to_inspect) = &mut self.to_inspect else { return };
+        let to_inspect = self.to_inspect.as_mut().expect("the generations are listed");
         to_inspect.pop();
         let is_ours =
             generation.identity().is_some_and(|it| it.cluster == cx.config.identity.cluster);
@@ -201,10 +202,58 @@ fn add_joint(joint: Joint, cx: &mut Context) {
 
 /// Whether a generation no longer reaches the next one, as it once did. Its listing alone does not
 /// show the loss of its last segments.
-pub(super) fn has_lost_its_end(generation: &Generation, cx: &Context) -> bool {
-    let Some((_, end)) = generation.range() else { return false };
+pub(super) fn has_lost_its_end(id: GenerationId, end: Mark, cx: &Context) -> bool {
     cx.state.joints.iter().any(|joint| {
-        (joint.previous, joint.skipped) == (Some(generation.id().0), Some(0))
+        (joint.previous, joint.skipped) == (Some(id.0), Some(0))
             && end.id.index.0 < joint.base_index
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::VecDeque;
+
+    use super::*;
+    use crate::archive::coordinator::state::State;
+    use crate::archive::{Archiver, Config};
+    use crate::store::Store;
+    use crate::types::{ClusterId, Index, LogId, NodeId, Term};
+    use crate::wal::Identity;
+
+    const NOW: Now = Now { monotonic: Duration::ZERO, unix_ms: 0 };
+
+    fn mark(index: u64) -> Mark {
+        let id = LogId { index: Index(index), term: Term(1) };
+        Mark { id, revision: index.cast_signed(), unix_ms: 0, hash: 0 }
+    }
+
+    /// Returns the context of a member that has completed generations 1, 2 and 3.
+    fn context() -> Context {
+        let config = Config::new(Identity { cluster: ClusterId(1), member: NodeId(1) }, "a", "url");
+        let mut archiver = Archiver::new(config, 0, None, &Store::new(), NOW);
+        for id in (1..=3).map(GenerationId) {
+            archiver.record.add(id);
+            archiver.record.set_completed(id, Some(0));
+        }
+        Context { config, archiver, state: State::new(0, config.owner), events: VecDeque::new() }
+    }
+
+    #[test]
+    fn a_base_that_arrives_late_comes_between_its_neighbors() {
+        let mut cx = context();
+        cx.state.joints.push(new_joint(GenerationId(3), mark(30), Some(GenerationId(1))));
+        cx.archiver.retention.found.push((GenerationId(2), mark(20)));
+        Gaps::new(&cx, NOW).update(&mut cx, NOW);
+        let joints = cx.state.joints.iter().map(|it| (it.generation, it.previous));
+        assert_eq!(Vec::from_iter(joints), [(3, Some(2)), (2, Some(1))]);
+    }
+
+    #[test]
+    fn a_joint_that_was_dropped_during_its_search_is_counted_but_not_stored() {
+        let mut cx = context();
+        let mut gaps = Gaps::new(&cx, NOW);
+        let joint = new_joint(GenerationId(2), mark(20), Some(GenerationId(1)));
+        gaps.judge(joint, Some(mark(10)), &mut cx, NOW);
+        assert_eq!((gaps.skipped, cx.state.joints.len()), (9, 0));
+    }
 }

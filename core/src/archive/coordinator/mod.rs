@@ -424,7 +424,7 @@ impl Coordinator {
         self.failed_base_reads += u64::from(is_intact.is_none());
         let trusted_until = now.monotonic + CHECK_VALIDITY_MINUTES * self.cx.minute();
         let retention = &mut self.cx.archiver.retention;
-        let Some(check) = &mut retention.base_check else { return };
+        let check = retention.base_check.as_mut().expect("it has requested this read");
         let Err(failure) = check.on_read(is_intact, trusted_until) else { return };
         retention.abandon_round();
         if let CheckFailure::Corrupted(id) = failure {

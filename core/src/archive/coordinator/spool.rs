@@ -181,7 +181,7 @@ impl Spool {
                 writers.iter_mut().for_each(|writer| writer.on_loaded(&upload));
             }
             (Some(Operation::Read(file)), Ok(_)) => {
-                if let Some(writer) = writers.iter_mut().find(|it| it.id == file.name.generation) {
+                for writer in writers.iter_mut().filter(|it| it.id == file.name.generation) {
                     cx.events.extend(discard_spooled(writer));
                 }
             }

@@ -55,40 +55,38 @@ impl Survey {
     }
 
     pub(crate) fn on_response(&mut self, response: Response, cx: &mut Context, now: Now) {
-        match response {
-            Response::Generations(mut ids) => {
-                ids.retain(|id| !cx.is_writing(*id));
-                self.comparisons += 1;
-                self.next_comparison =
-                    now.monotonic + cx.minute() / 6 * 3_u32.pow(self.comparisons.min(9) - 1);
-                ids.truncate(MAX_COMPARED);
-                self.to_compare = Some(ids);
-            }
-            Response::Generation(generation) => match &mut self.to_compare {
-                Some(ids) if !ids.is_empty() => {
-                    ids.pop();
-                    if has_other_history(&generation, cx) {
-                        ids.clear();
-                        self.has_found_fork = true;
-                        cx.events.push_back(Event::Forked(generation.id()));
-                    }
+        let Response::Generation(generation) = response else {
+            return self.on_listed(response.into_generations(), cx, now);
+        };
+        match &mut self.to_compare {
+            Some(ids) if !ids.is_empty() => {
+                ids.pop();
+                if has_other_history(&generation, cx) {
+                    ids.clear();
+                    self.has_found_fork = true;
+                    cx.events.push_back(Event::Forked(generation.id()));
                 }
-                Some(_) | None => self.check(&generation, cx, now),
-            },
-            Response::Done
-            | Response::Listing(_)
-            | Response::HasMarker(_)
-            | Response::Segment(_)
-            | Response::IsIntact(_) => {}
+            }
+            Some(_) | None => self.check(&generation, cx, now),
         }
+    }
+
+    fn on_listed(&mut self, mut ids: Vec<GenerationId>, cx: &Context, now: Now) {
+        ids.retain(|id| !cx.is_writing(*id));
+        self.comparisons += 1;
+        self.next_comparison =
+            now.monotonic + cx.minute() / 6 * 3_u32.pow(self.comparisons.min(9) - 1);
+        ids.truncate(MAX_COMPARED);
+        self.to_compare = Some(ids);
     }
 
     fn check(&mut self, generation: &Generation, cx: &mut Context, now: Now) {
         self.to_check.pop();
         self.next_check = now.monotonic + listing_time(generation, cx);
-        let is_intact = generation.range().is_some()
-            && generation.defect().is_none()
-            && !has_lost_its_end(generation, cx);
+        let is_intact = generation.defect().is_none()
+            && generation
+                .range()
+                .is_some_and(|(_, end)| !has_lost_its_end(generation.id(), end, cx));
         // Retention may have removed it during the listing.
         if !is_intact && needed(cx, now).any(|id| id == generation.id()) {
             cx.report_loss(generation.id(), now);

@@ -171,6 +171,12 @@ impl Response {
     pub(super) fn into_listing(self) -> Vec<Listed> {
         if let Self::Listing(listing) = self { listing } else { Vec::new() }
     }
+
+    /// Returns the result of [`Task::ListGenerations`].
+    pub(super) fn into_generations(self) -> Vec<GenerationId> {
+        let Self::Generations(ids) = self else { panic!("the response is for another task") };
+        ids
+    }
 }
 
 impl Event {

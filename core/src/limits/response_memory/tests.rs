@@ -237,3 +237,10 @@ fn a_stream_waits_only_for_the_value_that_has_been_kept_longest() {
     assert!(!stream(&mut memory, 150, at(110)).1);
     assert_eq!(memory.next_deadline(), Some(at(200)));
 }
+
+#[test]
+fn a_response_that_is_not_a_stream_keeps_no_value() {
+    let mut memory = new_memory();
+    let id = hold(&mut memory, 1, 100);
+    assert!(!memory.finish_piece(id, true, Duration::ZERO));
+}

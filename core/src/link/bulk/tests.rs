@@ -271,3 +271,11 @@ fn merged_appends_carry_the_latest_commit_index() {
     };
     assert_eq!((merged.entries.len(), merged.leader_commit), (2, Index(1)));
 }
+
+#[test]
+fn a_connected_peer_that_accepts_nothing_loses_its_queue() {
+    let mut channel = connected();
+    assert!(channel.push(append(1, 1 << 20), START));
+    let status = channel.tick(channel.uplink(), Duration::from_secs(3600));
+    assert!(status.is_connected && status.transit.is_none() && !channel.queue.has_data());
+}

@@ -242,3 +242,24 @@ fn calls_time_out_while_a_round_is_unconfirmed() {
         );
     }
 }
+
+#[test]
+fn the_confirmation_of_an_earlier_round_releases_no_call() {
+    let mut rounds = Rounds::default();
+    rounds.call(Call::new(Caller::Local(1), LeaseId(7), true, Ticks(0)));
+    let round = rounds.start(Ticks(0)).unwrap();
+    rounds.confirmed(round - 1, Index(1));
+    assert!(!rounds.has_ready(Index(1)));
+    rounds.confirmed(round, Index(1));
+    assert!(rounds.has_ready(Index(1)));
+}
+
+#[test]
+fn a_repeated_grant_or_revocation_leaves_no_stale_timer() {
+    let revoked = Fact::LeaseRevoked(LeaseId(8));
+    let facts = [granted(7, 5, None), granted(7, 9, None), granted(8, 3, None)];
+    let mut timers = timers(&[&facts[..], &[revoked.clone(), revoked]].concat());
+    let found = checks(&mut timers, 0, 30 * SECOND);
+    let expiries = found.iter().map(|(now, due)| (now / SECOND, &due.expired[..]));
+    assert_eq!(Vec::from_iter(expiries), [(9, &[LeaseId(7)][..])]);
+}

@@ -125,7 +125,7 @@ impl Backup {
                 }
                 BackupStep::Part(self.pages.take(), size)
             }
-            Stage::Done => BackupStep::Done,
+            Stage::Done => unreachable!("a finished backup takes no step"),
         })
     }
 

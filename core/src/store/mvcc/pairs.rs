@@ -161,7 +161,7 @@ impl Pairs {
         budget: usize,
         values: &mut Values,
     ) -> Result<usize, RequestError> {
-        let Some(deferred) = &mut self.deferred else { return Ok(0) };
+        let deferred = self.deferred.as_mut().expect("there are references to load");
         let (mut next, mut spent) = (Vec::new(), 0);
         for reference in &deferred.references {
             let stored = space.referenced(*reference)?;

@@ -70,7 +70,7 @@ impl History {
     pub(crate) fn trim(&mut self, replaced: &mut Replaced) {
         let V2Limits { events, bytes } = self.limits;
         while (self.events.len() > events || self.bytes > bytes) && self.events.len() > 1 {
-            let Some(event) = self.events.pop_front() else { return };
+            let event = self.events.pop_front().expect("there are several");
             self.bytes -= event.encoded_len();
             replaced.push((Some(row(&event)), None));
         }

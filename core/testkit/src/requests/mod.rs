@@ -109,6 +109,7 @@ pub fn world(seed: u64) -> Counts {
     cluster.checker.counts
 }
 
+/// Validates a command. The shortest TTL is 1 s, so that leases expire within a phase.
 fn command(id: RequestId, action: Action) -> Request {
     request::command(id.into(), action, Seconds(1), RequestLimits::USUAL).unwrap()
 }

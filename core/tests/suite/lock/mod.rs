@@ -19,7 +19,7 @@
 
 mod world;
 
-use quorate_core::api::etcdserverpb::{LeaseRevokeRequest, WatchResponse};
+use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, WatchResponse};
 use quorate_core::api::mvccpb::event::EventType;
 use quorate_core::api::mvccpb::{Event, KeyValue};
 use quorate_core::api::v3electionpb::{LeaderRequest, ProclaimRequest, ResignRequest};
@@ -299,6 +299,29 @@ fn an_observer_ignores_a_candidate_that_its_own_transaction_deletes() {
         observer.on_watch_response(&WatchResponse { events, ..Default::default() });
         assert_eq!(matches!(observer.next(), Next::Tell(Ok(_))), is_leader);
     }
+}
+
+#[test]
+fn an_observer_that_has_failed_ignores_its_watch() {
+    let mut harness = LockHarness::new();
+    harness.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
+    harness.run();
+    let observer = harness.calls.get_mut("o").unwrap();
+    observer
+        .on_watch_response(&WatchResponse { events: vec![Event::default()], ..Default::default() });
+    observer.on_watch_error(Unavailable::Stopped.into());
+    observer.on_watch_error(Unavailable::NoLeader.into());
+    observer.on_watch_response(&WatchResponse { canceled: true, ..Default::default() });
+    assert!(!observer.is_leaving(), "it has nothing to clean up");
+    assert_transcript(&mut harness, &["o is told: etcdserver: server stopped"]);
+}
+
+#[test]
+fn the_key_of_a_negative_lease_has_a_sign() {
+    let mut harness = LockHarness::new();
+    harness.apply(Action::LeaseGrant(LeaseGrantRequest { id: -26, ttl: 60 })).unwrap();
+    harness.lock("a", -26);
+    assert!(harness.run().ends_with("a is told: l/-1a is yours"));
 }
 
 /// An observer receives each leader and each of its values, and only the leader can proclaim.

@@ -7,12 +7,13 @@ use quorate_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use quorate_core::api::wire::Command;
 use quorate_core::api::{Failure, RequestError, Unavailable};
 use quorate_core::feature::{FeatureLevel, ReportedLevels};
-use quorate_core::request::{self, RequestLimits, check_txn, check_txn_at};
-use quorate_core::router::{Call, Limits, Next, Request, Route, WriteCapacity};
+use quorate_core::request::{self, check_txn, check_txn_at};
+use quorate_core::router::{Call, Next, Request, Route, WriteCapacity};
 use quorate_core::store::{Left, Store};
-use quorate_core::types::{NodeId, Seconds};
+use quorate_core::types::NodeId;
 use quorate_testkit::backup;
-use quorate_testkit::store::harness::{Node, configuration, delete, load, put, request_id};
+use quorate_testkit::single_member::LIMITS;
+use quorate_testkit::store::harness::{Node, configuration, delete, load, one, put, request_id};
 
 const BASE: FeatureLevel = FeatureLevel::BASE;
 const NEW: FeatureLevel = FeatureLevel::REPEATED_KEYS;
@@ -62,10 +63,9 @@ fn level_1_accepts_the_put_delete_overlaps_that_etcd_accepts() {
 
 /// Routes a transaction as far as its proposal. Members 1, 2 and so on have reported `levels`.
 fn propose(store: &Store, txn: TxnRequest, levels: &[FeatureLevel]) -> Result<(), Failure> {
-    let limits = Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
     let mut reported = ReportedLevels::default();
     (1..).zip(levels).for_each(|(id, level)| reported.note(NodeId(id), *level));
-    let mut route = Route::new(Call::of_client(Request::Txn(txn)), false, &limits)?;
+    let mut route = Route::new(Call::of_client(Request::Txn(txn)), false, &LIMITS)?;
     if route.may_need_features() {
         route.enable_features(store, &reported)?;
     }
@@ -74,14 +74,14 @@ fn propose(store: &Store, txn: TxnRequest, levels: &[FeatureLevel]) -> Result<()
             store,
             |_| None,
             || unreachable!("a txn does not read the Raft status"),
-            &limits,
+            &LIMITS,
             |_| true,
         )?;
     }
     let proposal = route.consensus_request(
         request_id(1),
         WriteCapacity::new(None, store, NodeId(1)),
-        &limits,
+        &LIMITS,
     )?;
     let request::Request::Propose(command) = proposal else { panic!("{proposal:?}") };
     let forwarded = Command::decode(command).unwrap().action.unwrap();
@@ -135,5 +135,15 @@ fn a_restored_backup_has_the_level_that_its_history_needs() {
         assert_eq!(node.store.feature_level(), NEW);
         assert_eq!(restored(&node).feature_level(), level);
         assert_eq!(backup::hash(&restored(&node)), backup::hash(&node.store));
+    }
+}
+
+#[test]
+fn only_a_transaction_needs_the_levels_of_the_members() {
+    let mut node = Node::new();
+    node.run(configuration(&[1, 2, 3]));
+    for request in [Request::Put(put("a", "v")), Request::Range(one("a"))] {
+        let mut route = Route::new(Call::of_client(request), false, &LIMITS).unwrap();
+        assert_eq!(route.enable_features(&node.store, &ReportedLevels::default()), Ok(()));
     }
 }

@@ -138,3 +138,26 @@ fn a_compare_restarts_if_the_replacing_store_lacks_its_revision() {
         (true, after.store.revision())
     );
 }
+
+#[test]
+fn a_store_without_a_backend_removes_history_but_archives_and_retains_none() {
+    let mut node = Node::new();
+    node.put("a", "old");
+    let revision = node.put("a", "new");
+    assert_eq!(node.store.archive(10), 0);
+    node.compact(revision).unwrap();
+    let (swept, spill) = node.store.remove_or_retain_compacted(10, u64::MAX);
+    spill.run();
+    assert_eq!((swept.rows.len(), node.store.retained_bytes()), (1, 0));
+}
+
+#[test]
+fn a_compaction_that_was_not_hashed_before_its_removal_has_no_hash() {
+    let mut node = Node::new();
+    node.put("a", "old");
+    let revision = node.put("a", "new");
+    node.compact(revision).unwrap();
+    node.remove_compacted(10);
+    assert!(!node.store.hash_compaction(10));
+    assert_eq!(node.store.compaction_hash(revision), None);
+}

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::{CompactionRequest, PutRequest, RangeReques
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
-use quorate_core::store::{HashStep, Left, Loader, Reader, Step, Store, blocking};
+use quorate_core::store::{HashStep, Left, Loader, Reader, Step, Store, StreamStep, blocking};
 use quorate_core::types::{ClusterId, Term};
 
 fn apply(store: &mut Store, action: Action) {
@@ -26,6 +26,9 @@ fn a_read_does_not_continue_in_a_snapshot_from_the_middle_of_a_sweep() {
     let all = RangeRequest { key: "a".into(), range_end: "z".into(), ..Default::default() };
     let Ok(Step::More(range)) = follower.range(&all, None, 1) else { panic!("b is unread") };
     let Ok(HashStep::More(hash)) = follower.hash_kv(0, None, 1) else { panic!("b is unread") };
+    let Ok(StreamStep::Page(_, page)) = follower.stream(&all, None, 1) else {
+        panic!("b is unread")
+    };
 
     // The leader removes the version of b that those reads need.
     let mut leader = follower.clone();
@@ -45,5 +48,6 @@ fn a_read_does_not_continue_in_a_snapshot_from_the_middle_of_a_sweep() {
     let installed = reader.finish(leader.applied()).unwrap();
     assert_eq!(installed.range(&all, Some(range), 10).unwrap_err(), RequestError::Compacted);
     assert_eq!(installed.hash_kv(0, Some(hash), 10).unwrap_err(), RequestError::Compacted);
+    assert_eq!(installed.stream(&all, Some(page), 10).unwrap_err(), RequestError::Compacted);
     assert!(installed.range(&all, None, 10).is_ok() && installed.hash_kv(0, None, 10).is_ok());
 }

@@ -238,3 +238,15 @@ fn a_physical_compaction_waits_for_readers_for_one_second() {
         assert_eq!(held.release().len(), released, "at {millis} ms");
     }
 }
+
+#[test]
+fn a_list_of_leases_is_read_again_once_its_memory_is_reserved() {
+    let mut node = Node::new();
+    node.execute(Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 })).unwrap();
+    let mut route = Route::new(Call::of_client(Request::Leases), false, &LIMITS).unwrap();
+    for (is_reserved, next) in [(false, Next::ReadStore), (true, Next::Done)] {
+        let view = || unreachable!("leases need no view");
+        route.read_store(&node.store, |_| None, view, &LIMITS, |_| is_reserved).unwrap();
+        assert_eq!(route.next(), next);
+    }
+}

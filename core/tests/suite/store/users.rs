@@ -14,18 +14,17 @@ use quorate_core::api::wire::{LogIn, V2Change, V2Put, v2_change};
 use quorate_core::api::{
     Credentials, KeyRange, Login, Method, RequestError, Response, Subject, TokenId,
 };
-use quorate_core::request::{Request as ConsensusRequest, RequestLimits, RequestOutcome};
-use quorate_core::router::{self, Limits, Next, Route, WriteCapacity};
+use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
+use quorate_core::router::{self, Next, Route, WriteCapacity};
 use quorate_core::store::Target;
 use quorate_core::tokens::Tokens;
-use quorate_core::types::{LeaseId, NodeId, RequestId, Seconds, Ticks};
+use quorate_core::types::{LeaseId, NodeId, RequestId, Ticks};
+use quorate_testkit::single_member::LIMITS;
 use quorate_testkit::store::auth::{
     add_role, add_user, certificate, change, disable, enable, grant_permission, grant_role,
     revoke_permission, revoke_role, with_auth_enabled,
 };
 use quorate_testkit::store::harness::{Node, delete, load, outcome, put};
-
-const LIMITS: Limits = Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 
 fn delete_user(name: &str) -> Action {
     change(Change::UserDelete(AuthUserDeleteRequest { name: name.to_owned() }))
@@ -438,4 +437,26 @@ fn users_survive_a_restart_and_corruption_is_detected() {
             assert!(load(&broken).is_err(), "{} with byte {byte} changed", key.escape_ascii());
         }
     }
+}
+
+#[test]
+fn a_target_of_the_wrong_kind_is_denied() {
+    let mut node = with_auth_enabled();
+    as_root(&mut node, grant_permission("dev", 2, "\0", "\0")).unwrap();
+    let ann = Subject::of_command(certificate("ann").as_ref());
+    for (method, target) in
+        [(Method::UserGet, Target::Leases), (Method::Range, Target::User("ann"))]
+    {
+        assert_eq!(node.store.permit(&ann, method, target), Err(RequestError::PermissionDenied));
+    }
+}
+
+#[test]
+fn an_empty_operation_and_a_watcher_of_the_system_need_no_permission() {
+    let node = with_auth_enabled();
+    let txn = TxnRequest { success: vec![RequestOp::default()], ..TxnRequest::default() };
+    let ann = Subject::of_command(certificate("ann").as_ref());
+    assert_eq!(node.store.permit(&ann, Method::Txn, Target::Txn(&txn)), Ok(()));
+    let keys = KeyRange::new(b"a", b"");
+    assert_eq!(node.store.auth().permit_watcher(&Subject::System, keys), Ok(()));
 }

@@ -80,6 +80,11 @@ fn each_change_does_what_etcd_does() {
         ("/a/b", Change::Put(if_value("u")), "Compare failed [u != v]"),
         ("/a/b", Change::Put(if_value("v")), "V2_COMPARE_AND_SWAP /a/b=w 2<4 was /a/b=v 2<3"),
         ("/a/b", Change::Put(if_index(3)), "Compare failed [3 != 4]"),
+        (
+            "/a/b",
+            Change::Put(V2Put { previous_index: 3, ..if_value("u") }),
+            "Compare failed [u != w] [3 != 4]",
+        ),
         ("/a/b", Change::Put(if_index(4)), "V2_COMPARE_AND_SWAP /a/b=x 2<5 was /a/b=w 2<4"),
         ("/a", Change::Put(if_index(1)), "Not a file /a"),
         ("/q", Change::Append(put("1")), "V2_CREATE /q/00000000000000000006=1 6<6"),

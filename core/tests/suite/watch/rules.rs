@@ -361,3 +361,14 @@ fn streams_close_on_leader_loss_and_on_shutdown() {
     // Messages sent earlier may still be read after the last stream has closed.
     rig.input(WatchInput::Drained { stream: S, bytes: 1 });
 }
+
+#[test]
+fn requests_that_arrive_after_their_stream_has_closed_are_ignored() {
+    let mut rig = rig();
+    rig.create(1, watch("a", ""));
+    rig.input(WatchInput::Stop);
+    rig.read_all(1);
+    rig.cancel(1, 0);
+    rig.input(WatchInput::Progress(S));
+    assert_eq!(rig.read_all(1), [""; 0]);
+}
