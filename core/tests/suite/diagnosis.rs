@@ -117,6 +117,7 @@ fn sentences() {
         it.0[1].release = "0.6.0".into();
     });
     case("NOSPACE for a full disk", 3, &[1], |it| {
+        it.0[0].applied = 1;
         it.0[0].alarms = vec![AlarmMember { member_id: 2, alarm: 1 }];
         it.0[1].is_below_reserve = true;
     });

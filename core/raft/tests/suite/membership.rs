@@ -120,3 +120,19 @@ fn an_encoded_membership_keeps_a_change_in_progress() {
     assert!((0..bytes.len()).all(|end| Membership::decode(&mut &bytes[..end]).is_none()));
     assert_eq!(Membership::decode(&mut &[1; 30][..]), None);
 }
+
+#[test]
+fn a_removed_leader_steps_down_even_without_a_reachable_successor() {
+    let mut cluster = Cluster::new(|_| {});
+    cluster.nodes[0].change_membership(voters(1..3)).unwrap();
+    for _ in 0..10 {
+        ids(1..3).into_iter().for_each(|id| cluster.nodes[0].report_unreachable(id));
+        for n in [0, 0, 1, 2, 1, 2] {
+            cluster.flush(n);
+        }
+    }
+    assert_eq!(cluster.node(0).role(), RoleKind::Follower);
+    let is_transfer =
+        |it: &Output| matches!(it, Output::Send(it) if it.message == Message::TimeoutNow);
+    assert!(!cluster.outputs.iter().any(|(_, output)| is_transfer(output)));
+}

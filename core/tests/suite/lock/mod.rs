@@ -302,6 +302,20 @@ fn an_observer_ignores_a_candidate_that_its_own_transaction_deletes() {
 }
 
 #[test]
+fn an_observer_reads_again_instead_of_trusting_events_after_its_leader_is_deleted() {
+    let mut harness = LockHarness::new();
+    harness.campaign("a", 10, "a");
+    harness.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
+    harness.run();
+    let kv = Some(KeyValue { key: "e/a".into(), ..Default::default() });
+    let event = |kind: EventType| Event { r#type: kind.into(), kv: kv.clone(), prev_kv: None };
+    let events = vec![event(EventType::Delete), event(EventType::Put)];
+    let observer = harness.calls.get_mut("o").unwrap();
+    observer.on_watch_response(&WatchResponse { events, ..Default::default() });
+    assert!(matches!(observer.next(), Next::Call(_)));
+}
+
+#[test]
 fn an_observer_that_has_failed_ignores_its_watch() {
     let mut harness = LockHarness::new();
     harness.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
