@@ -78,13 +78,13 @@ lab-new: ## Copy a starter for the lab (KIT=python|go|rust DIR=my-raft)
 
 # The lab shares almost no dependency with the workspace, so it is built alone. CMD is passed as for `chaos`.
 lab lab-new: export QUORATE_LAB_COMMAND := $(value CMD)
-lab: ## Grade your own Raft, in any language (CMD='python3 raft.py' DIR=directory STAGE=1 SEEDS=1..101 | SEED=n; SHRINK=0 HTML=file JSON=1)
+lab: ## Grade your own Raft, in any language (CMD='python3 raft.py' DIR=directory STAGE=1 SEEDS=1..101 | SEED=n; SHRINK=0 HTML=file JSON=1 OPTIONS='flags')
 	@$(if $(value CMD),,echo "usage: make lab CMD='python3 raft.py' STAGE=1; see docs/lab/README.md" >&2; exit 2)
 	@cargo build -p quorate-lab
 	@unset MAKEFLAGS MAKELEVEL; exec "$(BUILT)/quorate-lab" $(call option,--dir,DIR) $(if $(STAGE),--stage $(STAGE)) \
 	  $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),$(if $(filter-out file,$(origin SEED)),--seed $(SEED))) \
 	  $(call option,--keep,KEEP) $(if $(filter 0,$(SHRINK)),--no-shrink) $(call option,--html,HTML) \
-	  $(if $(filter-out 0,$(JSON)),--json) -- sh -c "$$QUORATE_LAB_COMMAND"
+	  $(if $(filter-out 0,$(JSON)),--json) $(if $(value OPTIONS),$$OPTIONS) -- sh -c "$$QUORATE_LAB_COMMAND"
 
 ##@ Simulate
 .PHONY: sim shrink sweep explore startup exhaust experiment

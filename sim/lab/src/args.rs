@@ -9,14 +9,17 @@ use quorate_seeds::parse_seeds;
 
 use crate::kits::Kit;
 use crate::plan::Keep;
+use crate::protocol::Options;
 use crate::stage::Stage;
+use crate::watchdog::Limits;
 
 /// The seeds in which each planted mistake is found.
 const DEFAULT_SEEDS: &str = "1..101";
 
 /// Grades your own Raft. It runs your program as a cluster, and owns its time, network and disks.
 ///
-/// Exit codes: 0 if every seed passes, 1 if one fails, and 2 if the lab cannot run.
+/// Exit codes: 0 if every seed passes, 1 if one fails, and 2 if the seeds are inconclusive or the
+/// lab cannot run.
 #[derive(Parser, Debug)]
 #[command(version, arg_required_else_help = true, args_conflicts_with_subcommands = true)]
 #[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
@@ -41,6 +44,9 @@ pub(crate) struct Args {
     /// Run every seed of every stage, and print one line of JSON with the grades
     #[arg(long, conflicts_with = "keep")]
     pub json: bool,
+    /// With --json, let a program pass whose runs of one seed differ
+    #[arg(long, requires = "json")]
+    pub allow_nondeterminism: bool,
     /// The directory in which to run the command
     #[arg(long)]
     pub dir: Option<PathBuf>,
@@ -53,6 +59,10 @@ pub(crate) struct Args {
     /// The command that starts one node, and its arguments
     #[arg(required = true, trailing_var_arg = true)]
     pub command: Vec<String>,
+    #[command(flatten)]
+    pub options: Options,
+    #[command(flatten)]
+    pub limits: Limits,
 }
 
 #[derive(clap::Subcommand, Debug)]
@@ -80,16 +90,22 @@ impl Args {
             value.map(|it| format!(" {name}{it}")).unwrap_or_default()
         };
         let (stage, keep) = (stage.number(), keep.map(Keep::to_string));
+        let flags = self.options.flags().into_iter().map(str::to_owned).chain(self.limits.flags());
+        let flags = Some(Vec::from_iter(flags).join(" ")).filter(|flags| !flags.is_empty());
         match std::env::var("QUORATE_LAB_COMMAND") {
             Ok(command) => {
                 let (command, directory, keep) =
                     (quote(&command), option("DIR=", directory), option("KEEP=", keep));
-                format!("make lab{directory} CMD={command} STAGE={stage} SEED={seed}{keep}")
+                let flags = option("OPTIONS=", flags.as_deref().map(quote));
+                format!("make lab{directory} CMD={command}{flags} STAGE={stage} SEED={seed}{keep}")
             }
             Err(_) => {
                 let command = Vec::from_iter(self.command.iter().map(|word| quote(word))).join(" ");
                 let (directory, keep) = (option("--dir ", directory), option("--keep ", keep));
-                format!("quorate-lab{directory} --stage {stage} --seed {seed}{keep} -- {command}")
+                let flags = option("", flags);
+                format!(
+                    "quorate-lab{directory}{flags} --stage {stage} --seed {seed}{keep} -- {command}"
+                )
             }
         }
     }

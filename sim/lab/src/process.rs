@@ -4,16 +4,18 @@ use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, ioctl_fionbio};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Pid;
 
+use crate::guardian::Guardian;
 use crate::protocol::{Outputs, excerpt};
-use crate::watchdog::{Hang, Watchdog};
+use crate::watchdog::{Exceeded, Limits, Watchdog};
 
 /// The most that one step may write to stdout or to stderr.
 const MAX_OUTPUT_BYTES: usize = 4 << 20;
@@ -24,6 +26,8 @@ const POLL_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 pub(crate) struct Program {
     pub command: Vec<String>,
     pub directory: Option<PathBuf>,
+    pub limits: Limits,
+    pub guardian: Guardian,
     /// Set by Ctrl-C, which does not reach the nodes' own process groups.
     pub is_interrupted: Arc<AtomicBool>,
 }
@@ -38,26 +42,30 @@ pub(crate) enum Abort {
 /// Why a step has failed.
 #[derive(Debug)]
 pub(crate) enum StepError {
-    Exited(String),
-    Hung(Hang),
+    /// `None` if it has only closed its stdout.
+    Exited(Option<ExitStatus>),
+    Exceeded(Exceeded),
     Flood(&'static str),
-    Invalid { line: String, reason: String },
+    Invalid {
+        line: String,
+        reason: String,
+    },
     Abort(Abort),
 }
 
 /// Dropping it kills the process and all its children.
 #[derive(Debug)]
 pub(crate) struct Process {
+    program: Arc<Program>,
     child: Child,
     stdin: ChildStdin,
     stdout: ChildStdout,
     stderr: Option<ChildStderr>,
-    is_interrupted: Arc<AtomicBool>,
-    has_started: bool,
+    watchdog: Watchdog,
 }
 
 impl Program {
-    pub(crate) fn spawn(&self) -> Result<Process, Abort> {
+    pub(crate) fn spawn(self: &Arc<Self>, run_started: Instant) -> Result<Process, Abort> {
         let error =
             |error: io::Error| Abort::Error(format!("cannot run {}: {error}", self.command[0]));
         let mut command = Command::new(&self.command[0]);
@@ -67,24 +75,26 @@ impl Program {
         if let Some(directory) = &self.directory {
             command.current_dir(directory);
         }
-        #[cfg(target_os = "linux")]
-        // SAFETY: the closure makes one system call, and neither allocates nor locks.
-        unsafe {
-            // A node in an endless loop would otherwise outlive a lab that is killed.
-            let die_with_lab =
-                || rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
-            command.pre_exec(move || Ok(die_with_lab()?));
-        }
         let mut child = command.spawn().map_err(error)?;
         let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
             unreachable!("all are piped")
         };
-        for pipe in [stdin.as_fd(), stdout.as_fd(), stderr.as_fd()] {
-            ioctl_fionbio(pipe, true).map_err(|errno| error(errno.into()))?;
-        }
-        let (stderr, is_interrupted) = (Some(stderr), Arc::clone(&self.is_interrupted));
-        Ok(Process { child, stdin, stdout, stderr, is_interrupted, has_started: false })
+        self.guardian.watch(&child);
+        let unblocked = [stdin.as_fd(), stdout.as_fd(), stderr.as_fd()]
+            .into_iter()
+            .try_for_each(|pipe| ioctl_fionbio(pipe, true));
+        let watchdog = Watchdog::new(Pid::from_child(&child), self.limits, run_started);
+        let process = Process {
+            program: Arc::clone(self),
+            child,
+            stdin,
+            stdout,
+            stderr: Some(stderr),
+            watchdog,
+        };
+        unblocked.map_err(|errno| error(errno.into()))?;
+        Ok(process)
     }
 }
 
@@ -97,7 +107,6 @@ impl Process {
         printed: &mut Vec<u8>,
     ) -> Result<(), StepError> {
         let result = self.exchange(format!("{input}\n").as_bytes(), outputs, printed);
-        self.has_started = true;
         self.read_stderr(printed)?;
         result
     }
@@ -108,7 +117,7 @@ impl Process {
         outputs: &mut Outputs,
         printed: &mut Vec<u8>,
     ) -> Result<(), StepError> {
-        let mut watchdog = Watchdog::new(self.child.id(), !self.has_started);
+        self.watchdog.begin_step().map_err(StepError::Exceeded)?;
         let (mut received, mut parsed) = (Vec::new(), 0);
         loop {
             if !unsent.is_empty() {
@@ -128,7 +137,7 @@ impl Process {
             } else if !is_open {
                 return Err(StepError::Exited(self.exit_status()));
             }
-            watchdog.check(parsed < received.len()).map_err(StepError::Hung)?;
+            self.watchdog.check(parsed < received.len()).map_err(StepError::Exceeded)?;
         }
     }
 
@@ -138,7 +147,7 @@ impl Process {
         pipes.extend(self.stderr.as_ref().map(|stderr| PollFd::new(stderr, PollFlags::IN)));
         pipes.extend(has_input.then(|| PollFd::new(&self.stdin, PollFlags::OUT)));
         match poll(&mut pipes, Some(&POLL_TIMEOUT)) {
-            _ if self.is_interrupted.load(Ordering::Relaxed) => {
+            _ if self.program.is_interrupted.load(Ordering::Relaxed) => {
                 Err(StepError::Abort(Abort::Interrupted))
             }
             Ok(_) | Err(Errno::INTR) => Ok(self.stderr.is_some() && !pipes[1].revents().is_empty()),
@@ -157,23 +166,21 @@ impl Process {
         Ok(())
     }
 
-    /// Describes a process whose stdout has ended. It usually exits within a moment.
-    fn exit_status(&mut self) -> String {
+    /// Waits for a process whose stdout has ended. It usually exits within a moment.
+    fn exit_status(&mut self) -> Option<ExitStatus> {
         for _ in 0..200 {
             if let Ok(Some(status)) = self.child.try_wait() {
-                return format!("exited ({status})");
+                return Some(status);
             }
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
-        "closed its stdout".to_owned()
+        None
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // These fail only if the process has already gone.
-        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
-        let _ = self.child.wait();
+        self.program.guardian.kill(&mut self.child);
     }
 }
 

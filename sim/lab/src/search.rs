@@ -4,34 +4,42 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::checks::Property;
 use crate::plan::{Keep, Part, Plan};
 use crate::process::{Abort, Program};
 use crate::run::{Finding, run};
+use crate::tally::Tally;
 
 /// The replay command names the result, so it need not be the same on a slower machine.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(25);
 
+#[derive(Clone, Copy)]
 pub(crate) struct Search<'a> {
-    pub program: &'a Program,
+    pub program: &'a Arc<Program>,
     pub jobs: usize,
 }
 
+#[derive(Default)]
+pub(crate) struct Results {
+    /// By the position of the plan.
+    pub failures: BTreeMap<usize, Finding>,
+    pub tally: Tally,
+}
+
 impl Search<'_> {
-    /// Runs `plan(0)`, `plan(1)` and so on, and returns the failures by position. `limit` is called
-    /// with each failure, and returns how many plans are still of interest.
-    pub(crate) fn failures(
+    /// Runs `plan(0)`, `plan(1)` and so on. `limit` is called with each failure,
+    /// and returns how many plans are still of interest.
+    pub(crate) fn run_all(
         &self,
         count: usize,
         plan: impl Fn(usize) -> Plan + Sync,
         limit: impl Fn(usize, &Finding) -> usize + Sync,
-    ) -> Result<BTreeMap<usize, Finding>, Abort> {
-        let (next, end, found) =
-            (AtomicUsize::new(0), AtomicUsize::new(count), Mutex::new(BTreeMap::new()));
+    ) -> Result<Results, Abort> {
+        let (next, end, results) =
+            (AtomicUsize::new(0), AtomicUsize::new(count), Mutex::new(Results::default()));
         let work = || loop {
             let position = next.fetch_add(1, Ordering::Relaxed);
             if position >= end.load(Ordering::Relaxed) {
@@ -39,9 +47,11 @@ impl Search<'_> {
             }
             let outcome = run(&plan(position), self.program)
                 .inspect_err(|_| end.store(0, Ordering::Relaxed))?;
+            let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+            results.tally += outcome.tally;
             if let Some(failure) = outcome.failure {
                 end.fetch_min(limit(position, &failure), Ordering::Relaxed);
-                found.lock().unwrap_or_else(PoisonError::into_inner).insert(position, failure);
+                results.failures.insert(position, failure);
             }
         };
         thread::scope(|scope| {
@@ -50,26 +60,27 @@ impl Search<'_> {
                 it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             })
         })?;
-        let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
-        found.split_off(&end.into_inner());
-        Ok(found)
+        let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+        results.failures.split_off(&end.into_inner());
+        Ok(results)
     }
 
-    /// Removes nodes, faults and requests for as long as the same property fails (delta debugging).
+    /// Removes nodes, faults and requests for as long as the symptom stays (delta debugging).
     pub(crate) fn shrink(&self, plan: &Plan, failure: &Finding) -> Result<Keep, Abort> {
-        let (started, property) = (Instant::now(), failure.violation.property);
+        let started = Instant::now();
         let mut keep =
             Keep { nodes: plan.nodes, parts: plan.parts_until(u64::MAX).into_iter().collect() };
         let attempt = |candidates: Vec<Keep>| -> Result<Option<Keep>, Abort> {
-            let is_same = |it: &Finding| it.violation.property == property;
+            let is_same = |it: &Finding| it.has_symptom_of(failure);
             let limit =
                 |position: usize, it: &Finding| if is_same(it) { position + 1 } else { usize::MAX };
             // Small batches let the timeout take effect.
             for batch in
                 candidates.chunks(2 * self.jobs).take_while(|_| started.elapsed() < SHRINK_TIMEOUT)
             {
-                let found =
-                    self.failures(batch.len(), |position| plan.reduced(&batch[position]), limit)?;
+                let found = self
+                    .run_all(batch.len(), |position| plan.reduced(&batch[position]), limit)?
+                    .failures;
                 if let Some((position, it)) = found.iter().find(|(_, it)| is_same(it)) {
                     return self.without_unused(plan, batch[*position].clone(), it).map(Some);
                 }
@@ -77,7 +88,7 @@ impl Search<'_> {
             Ok(None)
         };
         keep = self.without_unused(plan, keep, failure)?;
-        if property == Property::Hang {
+        if failure.violation.property.is_costly() {
             return Ok(keep); // Each attempt would take seconds.
         }
         let mut size = keep.parts.len();
@@ -102,7 +113,7 @@ impl Search<'_> {
         }
         let smaller = Keep { parts, ..keep };
         let found = run(&plan.reduced(&smaller), self.program)?.failure;
-        let is_same = found.is_some_and(|it| it.violation.property == failure.violation.property);
+        let is_same = found.is_some_and(|it| it.has_symptom_of(failure));
         Ok(if is_same { smaller } else { keep })
     }
 }

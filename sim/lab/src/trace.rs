@@ -3,12 +3,14 @@
 use quorate_timeline::{Event, Log};
 
 use crate::checks::Property;
-use crate::protocol::{Input, Message, Millis, NodeId, Report, excerpt};
+use crate::protocol::{Change, Input, Message, Millis, NodeId, Report, excerpt};
 
 /// Later output on stderr is dropped, except for the end of each step's.
 const MAX_PRINTED_BYTES: usize = 8 << 20;
 const MAX_LINES_PER_STEP: usize = 200;
 const MAX_LINE_CHARS: usize = 500;
+/// The lines of stderr that a failure keeps.
+const FAILURE_LINES: usize = 40;
 
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
@@ -52,6 +54,40 @@ pub(crate) enum Record {
 impl Trace {
     pub(crate) fn push(&mut self, record: Record) {
         self.records.push((self.now, record));
+    }
+
+    pub(crate) fn push_changes(&mut self, node: NodeId, changes: &[Change]) {
+        for change in changes {
+            self.push(match change {
+                Change::Apply { index, command } => {
+                    let command = excerpt(command.as_str(), 100);
+                    Record::Applied(node, format!("applies entry {index}: {command}"))
+                }
+                Change::Restore { index: 0, .. } => continue,
+                Change::Restore { index, .. } => {
+                    Record::Node(node, format!("installs the state after entry {index}"))
+                }
+            });
+        }
+    }
+
+    /// Returns the last lines that the nodes have printed, oldest first.
+    pub(crate) fn last_printed(&self) -> Vec<(NodeId, String)> {
+        let printed = self.records.iter().rev().filter_map(|(_, record)| {
+            if let Record::Printed(node, line) = record {
+                Some((*node, line.clone()))
+            } else {
+                None
+            }
+        });
+        let mut lines = Vec::from_iter(printed.take(FAILURE_LINES));
+        lines.reverse();
+        lines
+    }
+
+    /// Returns the number of records before a time.
+    pub(crate) fn position(&self, time: Millis) -> usize {
+        self.records.partition_point(|(at, _)| *at < time)
     }
 
     /// Records what a node has written to stderr in one step. A traceback is at the end of that.

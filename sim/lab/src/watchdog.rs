@@ -1,12 +1,20 @@
-//! Tells a step that hangs from one that only waits for a busy machine.
+//! Limits the time and the memory of a node.
 //!
-//! On Linux, the limits count the CPU time of the node's process group, and the time in which none
-//! of its threads could run. Elsewhere, only the limit on elapsed time applies.
+//! It tells a step that hangs from one that only waits for a busy machine. On Linux, the limits of a
+//! step count the CPU time of the node's process group, and the time in which none of its threads
+//! could run. Elsewhere, only the limits on elapsed time apply.
 
+use std::fmt;
 use std::time::{Duration, Instant};
-use std::{fmt, fs};
 
+use rustix::process::Pid;
+
+use crate::procfs;
+
+/// How often a slow step is sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
+/// How often a process with fast steps is sampled, for its memory.
+const MEMORY_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_CPU: Duration = Duration::from_secs(2);
 /// The first step includes the start of an interpreter, or a compiler.
 const MAX_FIRST_CPU: Duration = Duration::from_secs(20);
@@ -14,20 +22,40 @@ const MAX_FIRST_IDLE: Duration = Duration::from_secs(10);
 const MAX_IDLE: Duration = Duration::from_secs(3);
 const MAX_ELAPSED: Duration = Duration::from_secs(60);
 
+/// The limits that an instructor can change.
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[command(next_help_heading = "Limits")]
+pub(crate) struct Limits {
+    /// The elapsed time of one run
+    #[arg(long, value_name = "SECONDS", default_value_t = Self::DEFAULT.time_limit, value_parser = 1..)]
+    pub time_limit: i64,
+    /// The resident memory of one node, on Linux
+    #[arg(long, value_name = "MIB", default_value_t = Self::DEFAULT.memory_limit, value_parser = 1..)]
+    pub memory_limit: i64,
+}
+
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Hang {
-    Busy(Duration),
-    Idle { has_partial_line: bool },
-    Slow,
+pub(crate) enum Exceeded {
+    StepCpu(Duration),
+    StepIdle { has_partial_line: bool },
+    StepTime,
+    RunTime(Limits),
+    Memory(Limits),
 }
 
 #[derive(Debug)]
 pub(crate) struct Watchdog {
-    group: u32,
-    max_cpu: Duration,
-    max_idle: Duration,
-    started: Instant,
+    group: Pid,
+    limits: Limits,
+    run_started: Instant,
     sampled: Instant,
+    steps: u64,
+    step: StepUsage,
+}
+
+#[derive(Debug)]
+struct StepUsage {
+    started: Instant,
     first_cpu: Option<Duration>,
     last_cpu: Duration,
     idle: Duration,
@@ -37,84 +65,108 @@ pub(crate) struct Watchdog {
 #[derive(Default)]
 struct Sample {
     cpu: Duration,
+    resident_bytes: u64,
     is_runnable: bool,
 }
 
-impl Watchdog {
-    pub(crate) fn new(group: u32, is_first_step: bool) -> Self {
-        let (max_cpu, max_idle) =
-            if is_first_step { (MAX_FIRST_CPU, MAX_FIRST_IDLE) } else { (MAX_CPU, MAX_IDLE) };
-        let (last_cpu, idle, now) = (Duration::ZERO, Duration::ZERO, Instant::now());
-        Self {
-            group,
-            max_cpu,
-            max_idle,
-            started: now,
-            sampled: now,
-            first_cpu: None,
-            last_cpu,
-            idle,
+impl Limits {
+    const DEFAULT: Self = Self { time_limit: 300, memory_limit: 2048 };
+
+    /// Returns the flags of those that differ from their defaults.
+    pub(crate) fn flags(self) -> Vec<String> {
+        let mut flags = Vec::new();
+        if self.time_limit != Self::DEFAULT.time_limit {
+            flags.push(format!("--time-limit {}", self.time_limit));
         }
+        if self.memory_limit != Self::DEFAULT.memory_limit {
+            flags.push(format!("--memory-limit {}", self.memory_limit));
+        }
+        flags
+    }
+}
+
+impl StepUsage {
+    fn new(started: Instant) -> Self {
+        Self { started, first_cpu: None, last_cpu: Duration::ZERO, idle: Duration::ZERO }
+    }
+}
+
+impl Watchdog {
+    pub(crate) fn new(group: Pid, limits: Limits, run_started: Instant) -> Self {
+        let now = Instant::now();
+        Self { group, limits, run_started, sampled: now, steps: 0, step: StepUsage::new(now) }
     }
 
-    pub(crate) fn check(&mut self, has_partial_line: bool) -> Result<(), Hang> {
-        if self.sampled.elapsed() < SAMPLE_INTERVAL {
-            return Ok(());
-        } else if self.started.elapsed() > MAX_ELAPSED {
-            return Err(Hang::Slow);
+    pub(crate) fn begin_step(&mut self) -> Result<(), Exceeded> {
+        let now = Instant::now();
+        self.steps += 1;
+        self.step = StepUsage::new(now);
+        if (now - self.run_started).as_secs() >= self.limits.time_limit.unsigned_abs() {
+            return Err(Exceeded::RunTime(self.limits));
         }
-        self.sampled = Instant::now();
-        let Some(Sample { cpu, is_runnable }) = sample(self.group) else { return Ok(()) };
-        let is_idle = !is_runnable && cpu == self.last_cpu;
-        self.idle = if is_idle { self.idle + SAMPLE_INTERVAL } else { Duration::ZERO };
-        self.last_cpu = cpu;
-        if cpu.saturating_sub(*self.first_cpu.get_or_insert(cpu)) > self.max_cpu {
-            Err(Hang::Busy(self.max_cpu))
-        } else if self.idle >= self.max_idle {
-            Err(Hang::Idle { has_partial_line })
+        if now - self.sampled >= MEMORY_INTERVAL {
+            self.sample()?;
+        }
+        Ok(())
+    }
+
+    /// Checks a step that has not finished yet.
+    pub(crate) fn check(&mut self, has_partial_line: bool) -> Result<(), Exceeded> {
+        if self.sampled.max(self.step.started).elapsed() < SAMPLE_INTERVAL {
+            return Ok(());
+        } else if self.step.started.elapsed() > MAX_ELAPSED {
+            return Err(Exceeded::StepTime);
+        }
+        let Some(Sample { cpu, is_runnable, .. }) = self.sample()? else { return Ok(()) };
+        let (max_cpu, max_idle) =
+            if self.steps == 1 { (MAX_FIRST_CPU, MAX_FIRST_IDLE) } else { (MAX_CPU, MAX_IDLE) };
+        let step = &mut self.step;
+        let is_idle = !is_runnable && cpu == step.last_cpu;
+        step.idle = if is_idle { step.idle + SAMPLE_INTERVAL } else { Duration::ZERO };
+        step.last_cpu = cpu;
+        if cpu.saturating_sub(*step.first_cpu.get_or_insert(cpu)) > max_cpu {
+            Err(Exceeded::StepCpu(max_cpu))
+        } else if step.idle >= max_idle {
+            Err(Exceeded::StepIdle { has_partial_line })
         } else {
             Ok(())
         }
     }
-}
 
-/// Reads `/proc/PID/stat`, whose fields proc_pid_stat(5) describes.
-fn sample(group: u32) -> Option<Sample> {
-    let mut sample = None;
-    for entry in fs::read_dir("/proc").ok()?.flatten() {
-        let Ok(stat) = fs::read_to_string(entry.path().join("stat")) else { continue };
-        let fields = stat_fields(&stat);
-        if fields.get(2).and_then(|id| id.parse().ok()) != Some(group) {
-            continue;
+    /// Checks the memory. Returns `None` if the system does not show the group.
+    fn sample(&mut self) -> Result<Option<Sample>, Exceeded> {
+        self.sampled = Instant::now();
+        let mut sample = None;
+        for process in procfs::processes().filter(|it| it.group == Some(self.group)) {
+            let total = sample.get_or_insert_with(Sample::default);
+            total.cpu += process.cpu;
+            total.resident_bytes += process.resident_bytes;
+            total.is_runnable |= process.is_runnable();
+            if total.resident_bytes >> 20 > self.limits.memory_limit.unsigned_abs() {
+                return Err(Exceeded::Memory(self.limits));
+            }
         }
-        // The user and system time of the process and of its finished children.
-        let ticks: u64 = fields.get(11..15)?.iter().filter_map(|it| it.parse::<u64>().ok()).sum();
-        let total = sample.get_or_insert_with(Sample::default);
-        total.cpu += Duration::from_millis(1000 * ticks / rustix::param::clock_ticks_per_second());
-        for thread in fs::read_dir(entry.path().join("task")).into_iter().flatten().flatten() {
-            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-            total.is_runnable |= matches!(stat_fields(&stat).first(), Some(&("R" | "D")));
-        }
+        Ok(sample)
     }
-    sample
 }
 
-/// Returns the fields after the command's name, which may contain spaces.
-fn stat_fields(stat: &str) -> Vec<&str> {
-    stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect()
-}
-
-impl fmt::Display for Hang {
+impl fmt::Display for Exceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Busy(limit) => write!(f, "used {limit:?} of CPU time in one step; look for an infinite loop"),
-            Self::Idle { has_partial_line: true } => {
+            Self::StepCpu(limit) => write!(f, "used {limit:?} of CPU time in one step; look for an infinite loop"),
+            Self::StepIdle { has_partial_line: true } => {
                 f.write_str("is waiting, but its last line has no line feed")
             }
-            Self::Idle { has_partial_line: false } => {
+            Self::StepIdle { has_partial_line: false } => {
                 f.write_str("is waiting, but has not written `done`; end each step with that line, and flush stdout")
             }
-            Self::Slow => write!(f, "has not finished one step in {MAX_ELAPSED:?}"),
+            Self::StepTime => write!(f, "has not finished one step in {MAX_ELAPSED:?}"),
+            Self::RunTime(limits) => {
+                write!(f, "and the other nodes have not finished one run in {} s (--time-limit)", limits.time_limit)
+            }
+            Self::Memory(limits) => {
+                write!(f, "uses more than {} MiB of memory (--memory-limit)", limits.memory_limit)
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ const ELECTED_BY: Millis = 3000;
 const REFERENCE_HEARTBEAT: Millis = 50;
 const BUDGET_FACTOR: u64 = 10;
 /// The stored size up to this commit index is compared with the size after twice as many entries.
-const EARLY_ENTRIES: u64 = 60;
+pub(super) const EARLY_ENTRIES: u64 = 60;
 
 #[derive(Debug, Default)]
 pub(crate) struct CalmChecker {

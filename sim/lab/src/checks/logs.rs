@@ -15,6 +15,7 @@ const MODULUS: u64 = 1_000_003;
 pub(crate) struct Step<'a> {
     pub node: NodeId,
     pub now: Millis,
+    pub is_start: bool,
     /// The default report for the first step of a process.
     pub before: &'a Report,
     pub after: &'a Report,
@@ -23,12 +24,13 @@ pub(crate) struct Step<'a> {
 #[derive(Debug)]
 pub(crate) struct LogChecker {
     stage: Stage,
-    leaders: BTreeMap<u64, NodeId>,
+    /// The leader of each term, and its last report in that role.
+    leaders: BTreeMap<u64, (NodeId, Report)>,
     /// Every entry that was ever reported, by index and term.
     seen: BTreeMap<(u64, u64), Seen>,
     committed: Vec<Committed>,
-    /// The last index that each node's process has applied.
-    applied: BTreeMap<NodeId, u64>,
+    /// The last index that each node's process has applied, and when.
+    applied: BTreeMap<NodeId, (u64, Millis)>,
 }
 
 #[derive(Debug)]
@@ -62,25 +64,47 @@ impl LogChecker {
     }
 
     pub(crate) fn applied(&self, node: NodeId) -> u64 {
-        self.applied.get(&node).copied().unwrap_or(0)
+        self.applied.get(&node).map_or(0, |(index, _)| *index)
+    }
+
+    /// Returns when a node's process last applied a new entry.
+    pub(crate) fn applied_at(&self, node: NodeId) -> Millis {
+        self.applied.get(&node).map_or(0, |(_, at)| *at)
+    }
+
+    pub(crate) fn committed_term(&self, index: u64) -> Option<u64> {
+        self.get(index)?.term
+    }
+
+    /// Whether a step has removed the last entry, or replaced it with another.
+    pub(crate) fn is_truncation(&self, step: &Step<'_>) -> bool {
+        let last = step.before.last();
+        if last.index <= step.after.snapshot.index {
+            return self.committed_term(last.index).is_some_and(|term| term != last.term);
+        }
+        step.after.entry(last.index).is_none_or(|entry| entry.term != last.term)
     }
 
     pub(crate) fn on_start(&mut self, node: NodeId) {
         self.applied.remove(&node);
     }
 
-    /// Checks for real damage.
-    pub(crate) fn check_safety(&mut self, step: &Step<'_>, changes: &[Change]) -> Check {
+    /// Checks what a node applies and restores for real damage.
+    pub(crate) fn check_changes(&mut self, step: &Step<'_>, changes: &[Change]) -> Check {
+        changes.iter().try_for_each(|change| self.check_change(step, change))
+    }
+
+    /// Checks a report for real damage.
+    pub(crate) fn check_report(&mut self, step: &Step<'_>) -> Check {
         let Step { node, before, after, .. } = *step;
         if after.is_leader()
-            && let first = *self.leaders.entry(after.term).or_insert(node)
+            && let Some((first, _)) = self.leaders.insert(after.term, (node, after.clone()))
             && first != node
         {
             let what =
                 format!("n{first} and n{node} both became the leader of term {}", after.term);
-            return Property::ElectionSafety.fails(what);
+            return Property::ElectionSafety.fails_in(after.term, what);
         }
-        changes.iter().try_for_each(|change| self.check_change(step, change))?;
         if after.snapshot.index > self.commit_index() {
             let what = format!(
                 "n{node} has a snapshot up to entry {}, which no node has applied",
@@ -108,7 +132,7 @@ impl LogChecker {
                 Property::ApplyOrder.fails_at(index, what)
             }
             Change::Apply { index, ref command } => {
-                self.applied.insert(node, index);
+                self.applied.insert(node, (index, step.now));
                 let entry = step.after.entry(index);
                 if let Some(entry) = entry.filter(|entry| entry.command != *command) {
                     let what = format!(
@@ -118,6 +142,9 @@ impl LogChecker {
                     );
                     return Property::ApplyOrder.fails_at(index, what);
                 }
+                // A leader replaces no entry, so it had one that this step has compacted.
+                let is_leader = step.before.is_leader() && step.before.term == step.after.term;
+                let entry = entry.or(step.before.entry(index).filter(|_| is_leader));
                 self.commit(step, index, entry.map(|entry| entry.term), command)
             }
             Change::Restore { index, .. } if index > self.commit_index() => {
@@ -127,7 +154,9 @@ impl LogChecker {
                 Property::StateMachine.fails_at(index, what)
             }
             Change::Restore { index, ref state } => {
-                self.applied.insert(node, index);
+                if index != applied {
+                    self.applied.insert(node, (index, step.now));
+                }
                 let expected = self.get(index).map_or(0, |entry| entry.sum);
                 if self.stage != Stage::Snapshots || state.value() == expected {
                     return Ok(());
@@ -187,24 +216,46 @@ impl LogChecker {
             };
             return Property::CommittedPrefix.fails_at(last + 1, what);
         }
+        if after.commit < before.commit {
+            let what = format!(
+                "n{node} goes back from the commit index {} to {}",
+                before.commit, after.commit
+            );
+            return Property::CommitOrder.fails_at(before.commit, what);
+        }
         if after.has_same_log(before) {
             return Ok(());
         }
         let is_changed = |(index, entry): &(u64, &Entry)| {
             *index > after.snapshot.index && after.entry(*index) != Some(entry)
         };
-        if before.is_leader()
-            && after.is_leader()
-            && before.term == after.term
-            && let Some((index, _)) = before.entries().find(is_changed)
+        if before.term == after.term
+            && let Some((index, entry)) = before.entries().find(is_changed)
         {
-            let what = format!(
-                "n{node} removes or replaces entry {index} while it leads term {}",
-                after.term
-            );
-            return Property::AppendOnly.fails_at(index, what);
+            self.check_removal(step, index, entry)?;
         }
         self.check_matching(node, after)
+    }
+
+    /// Checks the first entry that a node has removed or replaced within one term.
+    fn check_removal(&self, step: &Step<'_>, index: u64, entry: &Entry) -> Check {
+        let (node, term) = (step.node, step.after.term);
+        if step.before.is_leader() && step.after.is_leader() {
+            let what =
+                format!("n{node} removes or replaces entry {index} while it leads term {term}");
+            return Property::AppendOnly.fails_at(index, what);
+        }
+        let Some((leader, report)) = self.leaders.get(&term) else { return Ok(()) };
+        let is_compacted =
+            index <= report.snapshot.index && self.committed_term(index) == Some(entry.term);
+        if !is_compacted && report.entry(index) != Some(entry) {
+            return Ok(());
+        }
+        let what = format!(
+            "n{node} removes entry {index}, although its leader n{leader} has the same one, {}",
+            describe(Some(entry.term), &entry.command)
+        );
+        Property::Truncation.fails_at(index, what)
     }
 
     /// By induction, equal commands and equal preceding terms make two logs equal up to an entry.
@@ -282,7 +333,11 @@ impl LogChecker {
                 entry.at,
                 entry.in_term
             );
-            Some((voters, Property::CommitRule.fails_at(index, what)))
+            let holders = reports.iter().filter(|(_, it)| !entry.is_missing_from(index, it)).count();
+            let is_old = entry.term.is_some_and(|term| term < entry.in_term.min(report.last().term));
+            let is_figure_8 = is_old && holders > reports.len() / 2;
+            let property = if is_figure_8 { Property::Figure8 } else { Property::CommitRule };
+            Some((voters, property.fails_at(index, what)))
         })
     }
 

@@ -1,8 +1,14 @@
 //! The properties that the lab checks. The checkers only observe, and know nothing of the messages.
 
 pub(crate) mod calm;
+pub(crate) mod evidence;
 pub(crate) mod logs;
+pub(crate) mod quorums;
 pub(crate) mod reads;
+
+use std::panic::Location;
+
+use crate::protocol::{Millis, NodeId};
 
 /// A failed check.
 #[derive(Clone, Debug)]
@@ -11,6 +17,19 @@ pub(crate) struct Violation {
     pub what: String,
     /// The log entry that it concerns.
     pub index: Option<u64>,
+    /// The term whose election it concerns.
+    pub term: Option<u64>,
+    pub stuck: Option<Stuck>,
+    /// The check that has failed. A property has several, with different symptoms.
+    pub check: &'static Location<'static>,
+}
+
+/// Where a cluster has stopped making progress.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stuck {
+    pub since: Millis,
+    /// The node that lags, unless the whole cluster does.
+    pub node: Option<NodeId>,
 }
 
 pub(crate) type Check = Result<(), Violation>;
@@ -34,10 +53,19 @@ pub(crate) enum Property {
     LogMatching,
     LeaderCompleteness,
     CommitRule,
+    Figure8,
     CommittedPrefix,
+    CommitOrder,
+    Truncation,
+    Election,
+    ElectionRestriction,
+    Replication,
+    Persistence,
+    SnapshotSource,
     // These are faults of the program, and not of its algorithm.
     Crash,
     Hang,
+    Resources,
     Protocol,
 }
 
@@ -50,12 +78,25 @@ pub(crate) struct Description {
 }
 
 impl Property {
-    pub(crate) fn fails(self, what: String) -> Check {
-        Err(Violation { property: self, what, index: None })
+    #[track_caller]
+    pub(crate) fn violation(self, what: String) -> Violation {
+        let check = Location::caller();
+        Violation { property: self, what, index: None, term: None, stuck: None, check }
     }
 
+    #[track_caller]
+    pub(crate) fn fails(self, what: String) -> Check {
+        Err(self.violation(what))
+    }
+
+    #[track_caller]
     pub(crate) fn fails_at(self, index: u64, what: String) -> Check {
-        Err(Violation { property: self, what, index: Some(index) })
+        Err(Violation { index: Some(index), ..self.violation(what) })
+    }
+
+    #[track_caller]
+    pub(crate) fn fails_in(self, term: u64, what: String) -> Check {
+        Err(Violation { term: Some(term), ..self.violation(what) })
     }
 
     pub(crate) fn is_rule(self) -> bool {
@@ -67,8 +108,21 @@ impl Property {
                 | LogMatching
                 | LeaderCompleteness
                 | CommitRule
+                | Figure8
                 | CommittedPrefix
+                | CommitOrder
+                | Truncation
+                | Election
+                | ElectionRestriction
+                | Replication
+                | Persistence
+                | SnapshotSource
         )
+    }
+
+    /// Whether a run that fails this way takes seconds, so that the lab avoids repeating it.
+    pub(crate) fn is_costly(self) -> bool {
+        matches!(self, Self::Hang | Self::Resources)
     }
 
     pub(crate) fn describe(self) -> Description {
@@ -144,8 +198,46 @@ impl Property {
             ),
             Self::CommitRule => (
                 "Safe Commit",
-                "§5.4.2, Figure 8",
+                "§5.3, §5.4",
                 "An entry is committed only if every node that could still win an election has it.",
+            ),
+            Self::Figure8 => (
+                "Safe Commit",
+                "§5.4.2, Figure 8",
+                "A majority does not commit an entry of an earlier term, because it can still be overwritten.",
+            ),
+            Self::CommitOrder => {
+                ("Commit Index Increases", "Figure 2", "A process's commit index never decreases.")
+            }
+            Self::Truncation => (
+                "Truncate Only Conflicts",
+                "§5.3, Figures 2 and 13",
+                "A follower keeps the entries that match its leader's, because it may have acknowledged them.",
+            ),
+            Self::Election => (
+                "Elected By A Majority",
+                "§5.2",
+                "A candidate wins only with votes of its own term from a majority.",
+            ),
+            Self::ElectionRestriction => (
+                "Election Restriction",
+                "§5.4.1",
+                "A node votes only for a candidate whose log is at least as up-to-date as its own.",
+            ),
+            Self::Replication => (
+                "Committed By A Majority",
+                "§5.3",
+                "An entry is committed only once a majority has acknowledged it.",
+            ),
+            Self::Persistence => (
+                "Stored Before Responding",
+                "§5.5, Figure 2",
+                "A node's term, vote and log are durable before other nodes rely on them.",
+            ),
+            Self::SnapshotSource => (
+                "Real Snapshots",
+                "§7",
+                "A snapshot comes from the node's own state machine, its disk or another node, and is stored.",
             ),
             Self::CommittedPrefix => (
                 "Committed Entries Stay",
@@ -157,6 +249,11 @@ impl Property {
                 "No Hang",
                 "the protocol",
                 "The program finishes each step, with a limited output.",
+            ),
+            Self::Resources => (
+                "Resource Limits",
+                "the protocol",
+                "A run stays within its limits of time and memory.",
             ),
             Self::Protocol => {
                 ("Valid Output", "the protocol", "Each line on stdout follows the protocol.")

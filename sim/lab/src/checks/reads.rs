@@ -6,10 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::{Check, Property};
-use crate::protocol::{Json, NodeId, excerpt};
-
-/// Orders the clients' events, also within one millisecond.
-pub(crate) type Moment = u64;
+use crate::protocol::{Json, Moment, NodeId, excerpt};
 
 #[derive(Debug, Default)]
 pub(crate) struct ReadChecker {
@@ -73,9 +70,7 @@ impl ReadChecker {
             return Property::ExactlyOnce
                 .fails(format!("{read}, so append #{value} took effect twice"));
         }
-        if let Some(contradiction) = self.contradiction(key, began, &values) {
-            return Property::Linearizability.fails(format!("{read}, {contradiction}"));
-        }
+        self.check_order(&read, key, began, &values)?;
         let finished = self.now();
         self.reads.push(Read { number, key, finished, values });
         Ok(())
@@ -87,7 +82,8 @@ impl ReadChecker {
         result.value().as_str()?.split_inclusive(',').map(number).collect()
     }
 
-    fn contradiction(&self, key: &str, began: Moment, values: &[u64]) -> Option<String> {
+    /// `read` describes the read that has returned `values`.
+    fn check_order(&self, read: &str, key: &str, began: Moment, values: &[u64]) -> Check {
         let appends = self.appends.iter().filter(|(_, append)| append.key == key);
         let finished_before = |moment: Moment| {
             let earlier =
@@ -95,26 +91,31 @@ impl ReadChecker {
             earlier.map(|(number, _)| *number)
         };
         if let Some(missing) = finished_before(began).find(|number| !values.contains(number)) {
-            return Some(format!(
-                "which is stale: append #{missing} had succeeded before the read began"
+            return Property::Linearizability.fails(format!(
+                "{read}, which is stale: append #{missing} had succeeded before the read began"
             ));
         }
         for Read { number, finished, values: other, .. } in
             self.reads.iter().filter(|it| it.key == key)
         {
             if !values.starts_with(other) && !other.starts_with(values) {
-                return Some(format!("but read #{number} returned the order {other:?}"));
+                return Property::Linearizability
+                    .fails(format!("{read}, but read #{number} returned the order {other:?}"));
             } else if *finished < began && other.len() > values.len() {
-                return Some(format!(
-                    "which is stale: the earlier read #{number} returned {other:?}"
+                return Property::Linearizability.fails(format!(
+                    "{read}, which is stale: the earlier read #{number} returned {other:?}"
                 ));
             }
         }
-        values.iter().enumerate().find_map(|(position, value)| {
-            let earlier = finished_before(self.appends[value].began)
-                .find(|it| !values[..position].contains(it))?;
-            Some(format!("but append #{earlier} had succeeded before #{value} began"))
-        })
+        for (position, value) in values.iter().enumerate() {
+            let mut earlier = finished_before(self.appends[value].began);
+            if let Some(earlier) = earlier.find(|it| !values[..position].contains(it)) {
+                return Property::Linearizability.fails(format!(
+                    "{read}, but append #{earlier} had succeeded before #{value} began"
+                ));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -1,12 +1,16 @@
 //! The faults and requests of one run. A seed generates a plan, and shrinking removes its parts.
 
 mod generator;
+mod pace;
+mod themes;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::protocol::{Millis, NodeId};
+pub(crate) use self::pace::Pace;
+pub(crate) use self::themes::CYCLE;
+use crate::protocol::{Millis, NodeId, Options};
 use crate::stage::Stage;
 
 /// How long a calm run lasts before the usual checks of progress.
@@ -18,6 +22,8 @@ pub(crate) const KEYS: [&str; 2] = ["x", "y"];
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub stage: Stage,
+    pub options: Options,
+    pub pace: Pace,
     pub seed: u64,
     pub nodes: NodeId,
     /// Whether the checks for a run without faults apply. Shrinking does not change it.
@@ -43,13 +49,35 @@ pub(crate) enum Aim {
     AnyNode,
     Follower,
     Leader,
-    /// The others wait until a node does something, and strike before its messages arrive.
+    /// The node of another fault, this long after that has begun.
+    After {
+        fault: u64,
+        delay: Millis,
+    },
+    /// These wait until a node does something, and strike before its messages arrive.
     Campaigns,
     Votes,
     Wins,
     Commits,
     SendsBeforeDisk,
     Compacts,
+    Truncates,
+    /// A leader has accepted a request to add or remove a node.
+    ChangesMembers,
+    /// A node still claims to lead, although a write has succeeded in a later term.
+    IsOutdated,
+    /// A node wins or commits, although an earlier write of its own is unconfirmed.
+    ActsBeforeDisk,
+    /// A write is durable and the next one is not. Each pair of sets of keys is used once in a run.
+    IsBetweenWrites,
+}
+
+impl Aim {
+    /// Whether its moment may never come, so that the run does not wait for it.
+    pub(crate) fn is_optional(self) -> bool {
+        use Aim::*;
+        matches!(self, After { .. } | IsOutdated | ActsBeforeDisk | IsBetweenWrites)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +97,17 @@ pub(crate) enum FaultKind {
     Hide,
     DropIncoming,
     DropOutgoing,
+    /// Connects the node with those that do not lead, and nothing else, until it wins.
+    Favor,
+    /// The messages on one of the node's links arrive only when the fault ends.
+    HoldLink {
+        is_incoming: bool,
+    },
+    /// The same for all its links, in both directions.
+    HoldAll,
+    /// The node and its disk do nothing. Its inputs wait.
+    Pause,
+    StallDisk,
     /// The node crashes after this long. Until then, its disk confirms at most this many writes.
     Crash {
         after: Millis,
@@ -90,6 +129,13 @@ pub(crate) enum FaultKind {
     /// The timers of nodes that have led before expire first, so the same few keep winning.
     FormerLeadersFirst,
     LostReplies,
+    /// The operator does not retry the membership change that is outstanding.
+    PostponeChange,
+    /// These happen at once. The node gets a write, a read of each key, or copies of the last
+    /// messages that it was sent while it had its current role.
+    Write,
+    Read,
+    Replay,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +151,7 @@ pub(crate) enum RequestKind {
     Append { client: u64, key: &'static str },
     Get { client: u64, key: &'static str },
     Add,
-    Remove,
+    Remove { is_leader: bool },
 }
 
 /// One thing that shrinking can remove.

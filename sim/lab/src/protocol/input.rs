@@ -1,6 +1,7 @@
 //! The lines that the lab writes to a node.
 
 use std::fmt;
+use std::rc::Rc;
 
 use serde_json::json;
 
@@ -21,6 +22,9 @@ pub(crate) enum Input {
     Timer(String),
     Message(Message),
     Written(u64),
+    /// These two exist only with ordered links.
+    Connected(NodeId),
+    Disconnected(NodeId),
     /// `number` names the request in reports, and is the same for its retries.
     Request {
         id: u64,
@@ -36,8 +40,27 @@ pub(crate) struct Message {
     pub from: NodeId,
     pub to: NodeId,
     pub body: Json,
-    /// When it was sent. The recipient does not see that.
+    // The recipient does not see the rest.
+    pub label: Option<Rc<str>>,
     pub sent: Millis,
+    pub stamp: Stamp,
+    /// The number of its connection, with ordered links.
+    pub connection: u64,
+}
+
+/// Orders the events that a checker sees, also within one millisecond. The first is 1.
+pub(crate) type Moment = u32;
+
+/// What the lab knew of a node when that node sent a message.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stamp {
+    /// Its latest step.
+    pub step: Moment,
+    /// Its latest confirmed write.
+    pub write: Moment,
+    pub term: u64,
+    /// The highest index that it has ever applied, or had in a snapshot.
+    pub applied: u64,
 }
 
 /// What a client asks for.
@@ -70,6 +93,8 @@ impl Input {
                 ("message", format!(r#""from":{from},"body":{}"#, body.as_str()))
             }
             Self::Written(id) => ("written", format!(r#""id":{id}"#)),
+            Self::Connected(node) => ("connected", format!(r#""node":{node}"#)),
+            Self::Disconnected(node) => ("disconnected", format!(r#""node":{node}"#)),
             Self::Request { id, client, seq, operation, .. } => {
                 let session = format!(r#""client":{client},"seq":{seq}"#);
                 let fields = match operation {

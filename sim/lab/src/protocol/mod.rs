@@ -10,9 +10,9 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-pub(crate) use self::input::{Input, Message, Operation};
-pub(crate) use self::output::{Change, Outputs, Reply, Timer, Write};
-pub(crate) use self::report::{Entry, Report, Role};
+pub(crate) use self::input::{Input, Message, Moment, Operation, Stamp};
+pub(crate) use self::output::{Actions, Change, Outputs, Reply, Send, Timer, Write};
+pub(crate) use self::report::{Entry, Position, Report, Role};
 
 pub(crate) type NodeId = u8;
 /// A time, or a duration, in simulated milliseconds.
@@ -22,9 +22,36 @@ pub(crate) const MAX_NODES: NodeId = 9;
 /// The applied entries that a log may hold, from stage 4 on.
 pub(crate) const LOG_LIMIT: u64 = 10;
 
+/// What a library's adapter may ask of the lab. All of it is off by default.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+#[command(next_help_heading = "Options for libraries")]
+pub(crate) struct Options {
+    /// Connect the nodes like TCP: messages arrive once and in order, until the connection breaks
+    #[arg(long)]
+    pub ordered_links: bool,
+    /// Let a write block its node: later outputs wait until it is durable, and so do inputs
+    #[arg(long)]
+    pub blocking_writes: bool,
+    /// Let a node exit with status 0 once its removal has been requested
+    #[arg(long)]
+    pub exit_after_removal: bool,
+}
+
 /// A JSON value that the student has designed. The lab mostly passes it on without parsing it.
 #[derive(Clone, Debug)]
 pub(crate) struct Json(Rc<str>);
+
+impl Options {
+    /// Returns the flags of those that are on.
+    pub(crate) fn flags(self) -> Vec<&'static str> {
+        let all = [
+            (self.ordered_links, "--ordered-links"),
+            (self.blocking_writes, "--blocking-writes"),
+            (self.exit_after_removal, "--exit-after-removal"),
+        ];
+        all.into_iter().filter(|(is_on, _)| *is_on).map(|(_, flag)| flag).collect()
+    }
+}
 
 impl Json {
     pub(crate) fn new(text: &str) -> Self {
@@ -73,4 +100,14 @@ pub(crate) fn excerpt(text: &str, max_chars: usize) -> String {
         }
     }
     short
+}
+
+/// Formats nodes as "n1, n2 and n3".
+pub(crate) fn names(nodes: &[NodeId]) -> String {
+    let mut nodes = nodes.to_vec();
+    nodes.sort_unstable();
+    match &Vec::from_iter(nodes.iter().map(|node| format!("n{node}")))[..] {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        names => names.concat(),
+    }
 }

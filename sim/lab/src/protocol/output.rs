@@ -1,6 +1,7 @@
 //! The lines that a node writes. Each error names the field, and says what it must be.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -11,17 +12,34 @@ use super::{Entry, Json, MAX_NODES, Millis, NodeId, Report, excerpt};
 const MAX_NUMBER: u64 = 1 << 53;
 const MAX_TIMER: f64 = 3_600_000.0;
 const MAX_NAME_BYTES: usize = 100;
+const MAX_LABEL_CHARS: usize = 600;
 const NUMBER: &str = "an integer that is not negative";
 
 /// Everything that a node has done in response to one input.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Outputs {
-    pub sends: Vec<(NodeId, Json)>,
+    /// There is one part, and one more after each blocking write.
+    pub parts: VecDeque<Actions>,
     pub timers: BTreeMap<String, Timer>,
+    pub report: Report,
+    has_blocking_writes: bool,
+}
+
+/// The outputs that take effect together.
+#[derive(Debug, Default)]
+pub(crate) struct Actions {
+    pub sends: Vec<Send>,
     pub writes: Vec<Write>,
     pub changes: Vec<Change>,
     pub replies: Vec<Reply>,
-    pub report: Report,
+}
+
+#[derive(Debug)]
+pub(crate) struct Send {
+    pub to: NodeId,
+    pub body: Json,
+    /// What reports show instead of the body.
+    pub label: Option<Rc<str>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,8 +74,9 @@ struct Fields<'a>(BTreeMap<String, &'a RawValue>);
 
 impl Outputs {
     /// Starts a step. What its last line omits stays as in `report`.
-    pub(crate) fn new(report: Report) -> Self {
-        Self { report, ..Self::default() }
+    pub(crate) fn new(report: Report, has_blocking_writes: bool) -> Self {
+        let parts = [Actions::default()].into();
+        Self { parts, timers: BTreeMap::new(), report, has_blocking_writes }
     }
 
     /// Adds a line, and returns whether it ends the step.
@@ -66,27 +85,31 @@ impl Outputs {
             format!("it is not one JSON object ({error}); print to stderr for debugging")
         })?);
         let kind: String = fields.required("type", "a string")?;
+        let actions = self.parts.back_mut().expect("a step has a part");
         match &kind[..] {
-            "send" => self.sends.push(fields.send()?),
+            "send" => actions.sends.push(fields.send()?),
             "timer" => {
                 let (name, timer) = fields.timer()?;
                 self.timers.insert(name, timer);
             }
             "write" => {
                 let (id, values) = (fields.number("id")?, fields.required("values", "an object")?);
-                self.writes.push(Write { id, values });
+                actions.writes.push(Write { id, values });
+                if self.has_blocking_writes {
+                    self.parts.push_back(Actions::default());
+                }
             }
             "apply" => {
                 let (index, command) = (fields.number("index")?, fields.json("command"));
-                self.changes.push(Change::Apply { index, command });
+                actions.changes.push(Change::Apply { index, command });
             }
             "restore" => {
                 let (index, state) = (fields.number("index")?, fields.json("state"));
-                self.changes.push(Change::Restore { index, state });
+                actions.changes.push(Change::Restore { index, state });
             }
             "reply" => {
                 let (id, is_ok) = (fields.number("id")?, fields.required("ok", "true or false")?);
-                self.replies.push(Reply { id, is_ok, result: fields.json("result") });
+                actions.replies.push(Reply { id, is_ok, result: fields.json("result") });
             }
             "done" => fields.update(&mut self.report)?,
             _ => {
@@ -103,8 +126,10 @@ impl Outputs {
 
     /// Removes any order that may come from iterating over a hash map.
     pub(crate) fn sort(&mut self) {
-        self.sends.sort_by_key(|(to, _)| *to);
-        self.replies.sort_by_key(|reply| reply.id);
+        for actions in &mut self.parts {
+            actions.sends.sort_by_key(|send| send.to);
+            actions.replies.sort_by_key(|reply| reply.id);
+        }
     }
 }
 
@@ -135,12 +160,14 @@ impl<'a> Fields<'a> {
         self.0.remove(name).map(|raw| Json::new(raw.get())).unwrap_or_default()
     }
 
-    fn send(&mut self) -> Result<(NodeId, Json), String> {
+    fn send(&mut self) -> Result<Send, String> {
         let to = self.required("to", "a node's ID, which is an integer")?;
         if !(1..=MAX_NODES).contains(&to) {
             return Err(format!("there is no node {to}"));
         }
-        Ok((to, self.required("body", "any JSON value")?))
+        let label: Option<String> = self.optional("label", "a string")?;
+        let label = label.map(|label| excerpt(&label, MAX_LABEL_CHARS).into());
+        Ok(Send { to, body: self.required("body", "any JSON value")?, label })
     }
 
     fn timer(&mut self) -> Result<(String, Timer), String> {
@@ -167,7 +194,11 @@ impl<'a> Fields<'a> {
         bounded("snapshot.index", report.snapshot.index)?;
         // Go encodes an empty slice as `null`.
         if let Some(entries) = self.optional::<Option<Vec<Entry>>>("log", log)? {
-            report.log = entries.unwrap_or_default().into();
+            // An unchanged log shares its memory with earlier reports, and compares at once.
+            let entries = entries.unwrap_or_default();
+            if *report.log != *entries {
+                report.log = entries.into();
+            }
         }
         if report.log.first().is_some_and(|entry| entry.term == 0) {
             return Err(
@@ -197,6 +228,7 @@ mod tests {
             (r#"{"type":"send","to":"2","body":1}"#, "`to` must be a node's ID"),
             (r#"{"type":"send","to":0,"body":1}"#, "there is no node 0"),
             (r#"{"type":"send","to":1}"#, "it lacks `body`"),
+            (r#"{"type":"send","to":1,"body":1,"label":2}"#, "`label` must be a string"),
             (r#"{"type":"timer","name":"a","min":0}"#, "1 <= min <= max"),
             (r#"{"type":"done","comit":1}"#, "no field `comit`"),
             (r#"{"type":"done","commit":-1}"#, "not negative, not -1"),
@@ -205,14 +237,14 @@ mod tests {
             (r#"{"type":"done","log":[{"term":0}]}"#, "placeholder"),
             (r#"{"type":"done","log":[7]}"#, "a list of entries"),
         ] {
-            let error = Outputs::default().add(line).unwrap_err();
+            let error = Outputs::new(Report::default(), false).add(line).unwrap_err();
             assert!(error.contains(cause), "{line}: {error}");
         }
     }
 
     #[test]
     fn a_report_keeps_what_its_line_omits() {
-        let mut outputs = Outputs::default();
+        let mut outputs = Outputs::new(Report::default(), false);
         let first = r#"{"type":"done","term":2,"log":[{"term":1,"command":{"a":1, "b":2},"x":0}]}"#;
         assert_eq!(outputs.add(first), Ok(true));
         assert_eq!(outputs.add(r#"{"type":"done","commit":1}"#), Ok(true));

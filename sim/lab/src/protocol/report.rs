@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{Json, excerpt};
 
-#[derive(Clone, PartialEq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Report {
     pub term: u64,
     pub role: Role,
@@ -69,9 +69,19 @@ impl Report {
         (self.snapshot.index + 1..).zip(self.log.iter())
     }
 
+    /// `other` must be the previous report of the same process, which shares an unchanged log.
     pub(crate) fn has_same_log(&self, other: &Self) -> bool {
-        self.snapshot == other.snapshot
-            && (Rc::ptr_eq(&self.log, &other.log) || self.log == other.log)
+        self.snapshot == other.snapshot && Rc::ptr_eq(&self.log, &other.log)
+    }
+
+    pub(crate) fn differs_from(&self, previous: &Self) -> bool {
+        (self.term, self.role, self.commit) != (previous.term, previous.role, previous.commit)
+            || !self.has_same_log(previous)
+    }
+
+    /// Whether the node has just taken this role, or entered a new term in it.
+    pub(crate) fn has_become(&self, role: Role, previous: &Self) -> bool {
+        self.role == role && (previous.role, previous.term) != (role, self.term)
     }
 }
 

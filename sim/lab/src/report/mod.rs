@@ -1,6 +1,7 @@
 //! Presents a failure: as a summary in the terminal, and as a timeline page.
 
 mod page;
+mod paragraphs;
 mod story;
 
 use quorate_timeline::{Log, table};
@@ -12,7 +13,7 @@ use crate::run::{Finding, Outcome};
 /// Returns the summary, without its first and last lines.
 pub(crate) fn summary(outcome: &Outcome, failure: &Finding) -> String {
     let mut text = format!("What happened, in ms:\n{}", story::tell(outcome, failure));
-    if let Some(cause) = &outcome.cause {
+    if let Some(cause) = &failure.cause {
         text += &describe("First, a rule was broken", cause, outcome);
     }
     let title = if failure.violation.property.is_rule() { "Broken rule" } else { "Violated" };
@@ -24,14 +25,20 @@ fn describe(title: &str, finding: &Finding, outcome: &Outcome) -> String {
     let what = &finding.violation.what;
     let mut text =
         format!("\n{title}: {name} ({source})\nExpected:  {expected}\nActual:    {what}\n");
-    let is_about_raft = !matches!(finding.violation.property, Property::Hang | Property::Protocol);
+    let is_about_raft = !matches!(
+        finding.violation.property,
+        Property::Hang | Property::Resources | Property::Protocol
+    );
     if is_about_raft && finding.at > 0 {
-        let logs = outcome.trace.logs(outcome.machines, finding.records);
+        let stuck = finding.violation.stuck;
+        let at = stuck.map_or(finding.at, |stuck| stuck.since);
+        let records =
+            if stuck.is_some() { outcome.trace.position(at + 1) } else { finding.records };
+        let logs = outcome.trace.logs(outcome.machines, records);
         // A log that lags far behind would be out of view.
         let shortest = logs.iter().map(Log::last_index).min();
-        let is_stuck = finding.violation.property == Property::Progress;
-        let focus = if is_stuck { shortest } else { finding.violation.index };
-        text += &format!("Nodes at {} ms:\n{}", finding.at, table(&logs, focus));
+        let focus = if stuck.is_some() { shortest } else { finding.violation.index };
+        text += &format!("Nodes at {at} ms:\n{}", table(&logs, focus));
     }
     text
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_timeline::{Category, DOWN, Event, InFlight, Kind, Lane, STARTING, Story, Subject};
 use serde_json::{Value, json};
 
+use super::paragraphs::identity;
 use super::{story, summary};
 use crate::plan::Plan;
 use crate::protocol::{Input, Message, Millis, NodeId, Report, excerpt};
@@ -12,7 +13,7 @@ use crate::run::{Finding, Outcome};
 use crate::trace::{Record, log, state};
 
 const MAX_BODY_CHARS: usize = 600;
-/// A browser becomes slow with more. Earlier messages are left out.
+/// A browser becomes slow with more. Earlier messages, timers and writes are left out.
 const MAX_RECORDS: usize = 100_000;
 const MICROS_PER_MILLI: u64 = 1000;
 
@@ -36,7 +37,11 @@ pub(crate) fn page(plan: &Plan, outcome: &Outcome, replay: &str) -> String {
     for (position, (at, record)) in records.iter().enumerate() {
         let is_traffic = matches!(
             record,
-            Record::Send(_) | Record::Input(_, Input::Message(_)) | Record::Printed(..)
+            Record::Send(_)
+                | Record::Input(_, Input::Message(_) | Input::Timer(_) | Input::Written(_))
+                | Record::Printed(..)
+                | Record::Write { .. }
+                | Record::Applied(..)
         );
         if is_traffic && position + MAX_RECORDS < records.len() && !told.contains(&position) {
             causes.add(record, None);
@@ -80,6 +85,9 @@ pub(crate) fn page(plan: &Plan, outcome: &Outcome, replay: &str) -> String {
 fn subjects(outcome: &Outcome, failure: &Finding) -> Vec<Subject> {
     let entry = failure.violation.index.map(|index| Subject::Entry { index, term: None });
     let last_records = outcome.trace.records.iter().rev().take_while(|(at, _)| *at == failure.at);
+    if let Some(stuck) = failure.violation.stuck {
+        return stuck.node.map(|node| Subject::Member(index(node))).into_iter().collect();
+    }
     let mut nodes = last_records.filter_map(|(_, record)| {
         if let Record::Input(node, _) = record { Some(Subject::Member(index(*node))) } else { None }
     });
@@ -89,7 +97,8 @@ fn subjects(outcome: &Outcome, failure: &Finding) -> Vec<Subject> {
 fn verdict(failure: &Finding, subjects: &[Subject]) -> Value {
     let description = failure.violation.property.describe();
     let name = format!("{} ({})", description.name, description.source);
-    let time = Some(failure.at * MICROS_PER_MILLI);
+    let at = failure.violation.stuck.map_or(failure.at, |stuck| stuck.since);
+    let time = Some(at * MICROS_PER_MILLI);
     quorate_timeline::verdict(&name, &failure.violation.what, time, subjects)
 }
 
@@ -97,11 +106,17 @@ impl<'a> Causes<'a> {
     fn of(&self, record: &Record) -> Option<u64> {
         match record {
             Record::Input(_, Input::Message(message)) => {
-                self.sends.get(&story::identity(message)).copied()
+                self.sends.get(&identity(message)).copied()
             }
             Record::Input(node, Input::Written(id)) => self.writes.get(&(*node, *id)).copied(),
             Record::Input(_, Input::Request { number, .. }) => self.calls.get(number).copied(),
-            Record::Input(_, Input::Start { .. } | Input::Timer(_))
+            Record::Input(
+                _,
+                Input::Start { .. }
+                | Input::Timer(_)
+                | Input::Connected(_)
+                | Input::Disconnected(_),
+            )
             | Record::Client(Event { kind: Kind::Call { .. }, .. })
             | Record::Killed { .. }
             | Record::FaultBegins { .. }
@@ -123,7 +138,7 @@ impl<'a> Causes<'a> {
         if let Record::Input(..) = record {
             self.step = event;
         } else if let (Record::Send(message), Some(event)) = (record, event) {
-            self.sends.insert(story::identity(message), event);
+            self.sends.insert(identity(message), event);
         } else if let (Record::Write { node, id, .. }, Some(event)) = (record, event) {
             self.writes.insert((*node, *id), event);
         } else if let (Record::Client(Event { kind: Kind::Call { number, .. }, .. }), Some(event)) =
@@ -159,6 +174,12 @@ fn event(record: &Record, reports: &BTreeMap<NodeId, Report>) -> Event {
             let (name, content) = describe(message);
             let kind = Kind::Send { message: name, to: index(message.to) };
             of(&message.from, kind, format!("sends to n{}: {content}", message.to))
+        }
+        Record::Input(node, Input::Connected(peer)) => {
+            other(node, Category::Raft, format!("is connected to n{peer}"))
+        }
+        Record::Input(node, Input::Disconnected(peer)) => {
+            other(node, Category::Raft, format!("has lost its connection to n{peer}"))
         }
         Record::Input(node, Input::Written(id)) => {
             other(node, Category::Writes, format!("has written #{id}"))
@@ -208,9 +229,14 @@ fn event(record: &Record, reports: &BTreeMap<NodeId, Report>) -> Event {
     }
 }
 
-/// Returns the `type` of a message's body, and the body with that type first. Booleans follow it,
-/// because a row of the page may be cut off, and they usually hold the decision.
+/// Returns the name and the content of a message: those of its label, or else the `type` of its body
+/// and the body with that type first. Booleans follow it, because a row of the page may be cut off,
+/// and they usually hold the decision.
 fn describe(message: &Message) -> (String, String) {
+    if let Some(label) = &message.label {
+        let name = label.split_whitespace().next().unwrap_or("message");
+        return (excerpt(name, 30), label.to_string());
+    }
     let Value::Object(mut fields) = message.body.value() else {
         return ("message".to_owned(), excerpt(message.body.as_str(), MAX_BODY_CHARS));
     };

@@ -1,75 +1,72 @@
-//! Selects and words the events that explain a failure.
+//! Selects the events that explain a failure.
 //!
 //! Most steps are heartbeats that change nothing. The story keeps the faults, the steps that changed
-//! a node's report or answered a client, and the last steps, whatever they did. Near the failure, it
-//! also keeps the steps that sent their messages, because a wrong vote changes no report.
+//! a node's report or replied to a client, and the last step, whatever it did. Near the failure, it
+//! also keeps the steps behind their messages, because a wrong vote changes no report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use quorate_timeline::{CallOutcome, Event, Kind};
-
-use crate::checks::Property;
-use crate::protocol::{Input, Message, Millis, NodeId, Role, excerpt};
+use super::paragraphs::{Importance, Paragraph, paragraphs};
+use crate::checks::{Property, Stuck};
 use crate::run::{Finding, Outcome};
-use crate::trace::{Record, state};
 
 /// The most steps that are shown before the failure, and before an earlier broken rule.
 const MAX_STEPS: usize = 25;
-/// The last steps of a run that is stuck, which show what it keeps doing.
-const STUCK_STEPS: usize = 10;
-/// A message that took longer is marked, because it may be outdated.
-const LATE: Millis = 20;
-/// The last steps whose senders are shown too.
+/// The steps of a run that is stuck, which show what it keeps doing.
+const STUCK_STEPS: usize = 12;
+/// The last steps whose causes are shown too.
 const TRACED_STEPS: usize = 10;
-const MAX_BODY_CHARS: usize = 200;
-const MAX_PRINTED_LINES: usize = 40;
-
-/// A step of a node, or one action of the lab.
-struct Paragraph {
-    at: Millis,
-    /// The position of its first record in the trace.
-    position: usize,
-    lines: Vec<String>,
-    /// The positions of the records that its lines show.
-    records: Vec<usize>,
-    importance: Importance,
-    /// The paragraph of the step that sent its message.
-    cause: Option<usize>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Importance {
-    Routine,
-    Change,
-    Always,
-}
 
 /// Returns all paragraphs. Those of the story are `Importance::Always`.
 fn select(outcome: &Outcome, failure: &Finding) -> Vec<Paragraph> {
-    let mut paragraphs =
-        paragraphs(outcome, failure.violation.property == Property::ElectionSafety);
-    let is_stuck = matches!(
-        failure.violation.property,
-        Property::Progress | Property::StableLeader | Property::MessageBudget
-    );
-    for finding in outcome.cause.iter().chain([failure]) {
+    let mut paragraphs = paragraphs(&outcome.trace);
+    for finding in failure.cause.as_deref().into_iter().chain([failure]) {
         let end = paragraphs.partition_point(|it| it.position < finding.records);
-        let (mut changes, mut last) = (MAX_STEPS, if is_stuck { STUCK_STEPS } else { 1 });
-        for paragraph in
-            paragraphs[..end].iter_mut().rev().filter(|it| it.importance != Importance::Always)
-        {
-            let is_change = paragraph.importance == Importance::Change && changes > 0;
-            if is_change || last > 0 {
-                paragraph.importance = Importance::Always;
-                (changes, last) = (changes - usize::from(is_change), last.saturating_sub(1));
-            }
+        if let Some(stuck) = finding.violation.stuck {
+            select_stuck(&mut paragraphs, stuck);
+            continue;
         }
-        let shown = paragraphs[..end].iter().rev().filter(|it| it.importance == Importance::Always);
-        for cause in Vec::from_iter(shown.take(TRACED_STEPS).filter_map(|it| it.cause)) {
-            paragraphs[cause].importance = Importance::Always;
+        let is_endless =
+            matches!(finding.violation.property, Property::StableLeader | Property::MessageBudget);
+        select_last(&mut paragraphs[..end], if is_endless { STUCK_STEPS } else { 1 });
+        let shown = (0..end).rev().filter(|it| paragraphs[*it].importance == Importance::Always);
+        let mut traced = Vec::from_iter(shown.take(TRACED_STEPS));
+        // A vote that does not decide an election changes no report.
+        if let Some(term) = finding.violation.term {
+            let votes = (0..end).rev().filter(|it| paragraphs[*it].candidacy == Some(term));
+            traced.extend(votes.take(MAX_STEPS));
+        }
+        for step in traced {
+            for position in [vec![step], paragraphs[step].causes.clone()].concat() {
+                paragraphs[position].importance = Importance::Always;
+            }
         }
     }
     paragraphs
+}
+
+/// Selects the last changes, and the last `steps` of any kind.
+fn select_last(paragraphs: &mut [Paragraph], steps: usize) {
+    let mut changes = 0;
+    let optional = paragraphs.iter_mut().rev().filter(|it| it.importance != Importance::Always);
+    for (count, paragraph) in optional.enumerate() {
+        let is_change = paragraph.importance == Importance::Change && changes < MAX_STEPS;
+        if is_change || count < steps {
+            paragraph.importance = Importance::Always;
+            changes += usize::from(is_change);
+        }
+    }
+}
+
+/// Selects what led to the last progress, and the first steps after it. The rest only repeats those.
+fn select_stuck(paragraphs: &mut [Paragraph], stuck: Stuck) {
+    let (before, after) =
+        paragraphs.split_at_mut(paragraphs.partition_point(|it| it.at <= stuck.since));
+    select_last(before, 0);
+    let is_relevant = |it: &&mut Paragraph| stuck.node.is_none_or(|node| it.nodes.contains(&node));
+    for paragraph in after.iter_mut().filter(is_relevant).take(STUCK_STEPS) {
+        paragraph.importance = Importance::Always;
+    }
 }
 
 /// Returns the positions of the records that the story shows.
@@ -80,8 +77,12 @@ pub(super) fn records(outcome: &Outcome, failure: &Finding) -> BTreeSet<usize> {
 }
 
 pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
-    let (mut text, mut omitted) = (String::new(), 0);
+    let (mut text, mut omitted, mut stuck) = (String::new(), 0, failure.violation.stuck);
     for Paragraph { at, lines, importance, .. } in select(outcome, failure) {
+        if let Some(Stuck { since, node }) = stuck.take_if(|stuck| at > stuck.since) {
+            let subject = node.map_or("the cluster".to_owned(), |node| format!("n{node}"));
+            text += &format!("{since:>7}  !! {subject} is stuck from here on\n");
+        }
         omitted += usize::from(importance == Importance::Change);
         if importance != Importance::Always {
             continue;
@@ -94,119 +95,4 @@ pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
         text += &format!("{at:>7}  {}\n", lines.join("\n              "));
     }
     text
-}
-
-pub(super) fn identity(message: &Message) -> (NodeId, NodeId, Millis, &str) {
-    (message.from, message.to, message.sent, message.body.as_str())
-}
-
-fn paragraphs(outcome: &Outcome, counts_votes: bool) -> Vec<Paragraph> {
-    let (mut paragraphs, mut faults) = (Vec::<Paragraph>::new(), BTreeMap::new());
-    // The paragraph of the current step, and the lines that it has printed.
-    let (mut step, mut printed) = (0, 0);
-    // The paragraph that sent each message, and whether a copy has arrived.
-    let (mut sends, mut candidates) = (BTreeMap::new(), BTreeSet::new());
-    for (position, (at, record)) in outcome.trace.records.iter().enumerate() {
-        let mut begin = |line, importance| {
-            paragraphs.push(Paragraph {
-                at: *at,
-                position,
-                lines: vec![line],
-                records: vec![position],
-                importance,
-                cause: None,
-            });
-        };
-        let mut detail = None;
-        match record {
-            Record::Input(node, input) => {
-                begin(format!("n{node} {}", describe(input, *at)), Importance::Routine);
-                (step, printed) = (paragraphs.len() - 1, 0);
-                if let Input::Message(message) = input
-                    && let Some((cause, has_arrived)) = sends.get_mut(&identity(message))
-                {
-                    let paragraph = &mut paragraphs[step];
-                    paragraph.cause = Some(*cause);
-                    if std::mem::replace(has_arrived, true) {
-                        paragraph.lines[0] += " (a duplicate)";
-                    }
-                    // A vote that does not decide an election changes no report.
-                    if counts_votes && candidates.contains(node) {
-                        paragraph.importance = Importance::Change;
-                    }
-                }
-            }
-            Record::FaultBegins { number, text, .. } => {
-                faults.insert(number, text);
-                begin(format!("** fault: {text}"), Importance::Always);
-            }
-            Record::FaultEnds(number) => {
-                if let Some(text) = faults.get(number).filter(|text| !text.starts_with("crash")) {
-                    begin(format!("** end of fault: {text}"), Importance::Always);
-                }
-            }
-            Record::Killed { node, lost_writes: 0 } => {
-                begin(format!("** n{node} is killed"), Importance::Always);
-            }
-            Record::Killed { node, lost_writes } => {
-                begin(
-                    format!("** n{node} is killed; unconfirmed writes lost: {lost_writes}"),
-                    Importance::Always,
-                );
-            }
-            Record::Lab(text) => begin(format!("** {text}"), Importance::Always),
-            Record::Violation(property) => {
-                begin(format!("!! {} is violated", property.describe().name), Importance::Always);
-            }
-            Record::Printed(_, line) => {
-                printed += 1;
-                let Paragraph { lines, records, .. } = &mut paragraphs[step];
-                records.push(position);
-                // The end of a traceback has the error.
-                if printed > MAX_PRINTED_LINES {
-                    lines.remove(1);
-                }
-                lines.push(format!("| {line}"));
-            }
-            // Nothing has happened to a new node yet.
-            Record::Report(_, report) if *at == 0 && report.term == 0 => {}
-            Record::Report(node, report) => {
-                candidates.retain(|other| other != node);
-                candidates.extend((report.role == Role::Candidate).then_some(*node));
-                detail = Some((state(report), Importance::Change));
-            }
-            Record::Client(Event { kind: Kind::Return { outcome, .. }, text, .. }) => {
-                let is_rejected = *outcome == CallOutcome::Rejected;
-                let importance = if is_rejected { Importance::Routine } else { Importance::Change };
-                detail = Some((format!("reply: {text}"), importance));
-            }
-            Record::Node(_, text) => detail = Some((text.clone(), Importance::Change)),
-            Record::Send(message) => _ = sends.insert(identity(message), (step, false)),
-            Record::Write { .. } | Record::Client(_) | Record::Applied(..) => {}
-        }
-        if let Some((line, importance)) = detail {
-            let paragraph = &mut paragraphs[step];
-            paragraph.lines.push(format!("-> {line}"));
-            paragraph.records.push(position);
-            paragraph.importance = paragraph.importance.max(importance);
-        }
-    }
-    paragraphs
-}
-
-fn describe(input: &Input, now: Millis) -> String {
-    match input {
-        Input::Start { disk, .. } => {
-            format!("starts with the disk {}", excerpt(disk.as_str(), MAX_BODY_CHARS))
-        }
-        Input::Timer(name) => format!("timer {} expires", excerpt(name, 40)),
-        Input::Written(id) => format!("write {id} is confirmed"),
-        Input::Request { id, number, operation, .. } => {
-            format!("gets #{number} with the id {id}: {operation}")
-        }
-        Input::Message(Message { from, body, sent, .. }) => {
-            let age = if now - sent > LATE { format!(", sent at {sent}") } else { String::new() };
-            format!("gets from n{from}{age}: {}", excerpt(body.as_str(), MAX_BODY_CHARS))
-        }
-    }
 }

@@ -9,11 +9,12 @@ use quorate_timeline::{CallOutcome, Event, Lane};
 
 use super::host::{self, Host};
 use crate::checks::logs::LogChecker;
-use crate::checks::reads::{Moment, ReadChecker};
+use crate::checks::quorums::Quorums;
+use crate::checks::reads::ReadChecker;
 use crate::checks::{Check, Property};
 use crate::keyed_rng::KeyedRng;
 use crate::plan::{CLIENTS, KEYS, Plan, Request, RequestKind};
-use crate::protocol::{Input, Millis, NodeId, Operation, Reply, excerpt};
+use crate::protocol::{Input, Millis, Moment, NodeId, Operation, Reply, excerpt};
 use crate::stage::Stage;
 use crate::trace::{Record, Trace};
 
@@ -41,6 +42,9 @@ pub(crate) struct Clients {
     /// The membership as far as the operator knows, and the last ID that was given to a node.
     members: BTreeSet<NodeId>,
     last_node: NodeId,
+    pub quorums: Quorums,
+    /// The number of appends that have succeeded.
+    pub appends: u64,
     /// The requests that the run must deliver now.
     pub outbox: VecDeque<(NodeId, Input)>,
     /// When the latest call began that has succeeded.
@@ -53,6 +57,8 @@ struct Session {
     current: Option<u64>,
     seq: u64,
     retry_at: Millis,
+    /// It sends nothing before this time, even after a rejection.
+    postponed_until: Millis,
 }
 
 #[derive(Debug)]
@@ -78,6 +84,8 @@ impl Clients {
             reads: ReadChecker::default(),
             members: (1..=plan.nodes).collect(),
             last_node: plan.nodes,
+            quorums: Quorums::new(plan.nodes),
+            appends: 0,
             outbox: VecDeque::new(),
             last_success: None,
         }
@@ -106,10 +114,21 @@ impl Clients {
         self.changing(ADDER)
     }
 
-    /// Whether a node's removal has succeeded, or with `is_pending`, is in progress.
-    pub(crate) fn is_removed(&self, node: NodeId, is_pending: bool) -> bool {
-        (!self.members.contains(&node) && self.joining() != Some(node))
-            || (is_pending && self.changing(REMOVER) == Some(node))
+    pub(crate) fn leaving(&self) -> Option<NodeId> {
+        self.changing(REMOVER)
+    }
+
+    /// Whether a node's removal has succeeded.
+    pub(crate) fn is_removed(&self, node: NodeId) -> bool {
+        !self.members.contains(&node) && self.joining() != Some(node)
+    }
+
+    pub(crate) fn postpone_changes(&mut self, until: Millis) {
+        for (_, session) in self.sessions.range_mut(ADDER..=REMOVER) {
+            if session.current.is_some() {
+                session.postponed_until = until;
+            }
+        }
     }
 
     fn changing(&self, client: u64) -> Option<NodeId> {
@@ -122,7 +141,10 @@ impl Clients {
     /// Drops the requests that have not begun.
     pub(crate) fn stop_plan(&mut self) {
         self.planned.clear();
-        self.sessions.values_mut().for_each(|session| session.queue.clear());
+        for session in self.sessions.values_mut() {
+            session.queue.clear();
+            session.postponed_until = 0;
+        }
     }
 
     /// Reads every key, so that no lost or repeated append goes unseen.
@@ -151,13 +173,22 @@ impl Clients {
         }
     }
 
+    /// Sends a new read of each key to one node, from clients that do not retry.
+    pub(crate) fn read_once(&mut self, node: NodeId, trace: &mut Trace) {
+        for key in KEYS {
+            self.last_extra += 1;
+            self.begin(self.last_extra, self.last_extra, 1, Operation::Get(key), trace.now);
+            self.send(self.last_extra, node, trace);
+        }
+    }
+
     /// Begins and retries requests. They go only to the nodes in `reachable`.
     pub(crate) fn poll(&mut self, hosts: &[Host], reachable: &[NodeId], trace: &mut Trace) {
         while let Some(request) = self.planned.pop_front_if(|request| request.at <= trace.now) {
             let client = match request.kind {
                 RequestKind::Append { client, .. } | RequestKind::Get { client, .. } => client,
                 RequestKind::Add => ADDER,
-                RequestKind::Remove => REMOVER,
+                RequestKind::Remove { .. } => REMOVER,
                 RequestKind::Propose => {
                     self.begin(
                         request.number,
@@ -180,7 +211,10 @@ impl Clients {
                 (session.current, session.retry_at) = (Some(request.number), trace.now);
                 self.begin(request.number, client, session.seq, operation, trace.now);
             }
-            if let Some(number) = session.current.filter(|_| session.retry_at <= trace.now) {
+            if let Some(number) = session
+                .current
+                .filter(|_| session.retry_at.max(session.postponed_until) <= trace.now)
+            {
                 session.retry_at = trace.now + TIMEOUT;
                 self.attempt(number, hosts, reachable, trace);
             }
@@ -196,18 +230,19 @@ impl Clients {
             RequestKind::Get { key, .. } => Operation::Get(key),
             RequestKind::Add => {
                 self.last_node += 1;
+                self.quorums.added.push(self.last_node);
                 Operation::Add(self.last_node)
             }
-            RequestKind::Remove if self.members.len() < 3 => return None,
-            RequestKind::Remove => {
-                let rng = self.rng.of(request.number);
-                let leader = host::latest_leader(hosts)
-                    .filter(|id| self.members.contains(id) && rng.happens(60));
-                Operation::Remove(
-                    leader.or(rng
-                        .named("node")
-                        .pick(&Vec::from_iter(self.members.iter().copied())))?,
-                )
+            RequestKind::Remove { .. } if self.members.len() < 3 => return None,
+            RequestKind::Remove { is_leader } => {
+                let leader = host::latest_leader(hosts).filter(|id| self.members.contains(id));
+                let others = self.members.iter().copied().filter(|id| Some(*id) != leader);
+                let node = match leader {
+                    Some(leader) if is_leader => leader,
+                    Some(_) | None => self.rng.of(request.number).pick(&Vec::from_iter(others))?,
+                };
+                self.quorums.removed.push(node);
+                Operation::Remove(node)
             }
         })
     }
@@ -264,11 +299,14 @@ impl Clients {
         match (call.is_finished, is_lost, reply.is_ok) {
             (true, ..) => return Ok(()),
             (false, true, _) => {
-                trace.push(Record::Node(node, format!("answers #{number}, but the reply is lost")));
+                trace.push(Record::Node(
+                    node,
+                    format!("replies to #{number}, but the reply is lost"),
+                ));
                 return Ok(());
             }
             (false, false, false) => {
-                trace.push(returned(CallOutcome::Rejected, format!("refused by n{node}")));
+                trace.push(returned(CallOutcome::Rejected, format!("rejected by n{node}")));
                 session
                     .into_iter()
                     .for_each(|it| it.retry_at = it.retry_at.min(trace.now + RETRY_DELAY));
@@ -289,7 +327,10 @@ impl Clients {
             Operation::Get(key) => {
                 return self.reads.finish_read(node, number, key, call.began.1, &reply.result);
             }
-            Operation::Append(..) => self.reads.finish_append(number),
+            Operation::Append(..) => {
+                self.appends += 1;
+                self.reads.finish_append(number);
+            }
             Operation::Add(added) => _ = self.members.insert(added),
             Operation::Remove(removed) => _ = self.members.remove(&removed),
         }

@@ -1,12 +1,13 @@
 //! A node's machine: its disk, which survives a crash, and its process, which does not.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::json;
 
-use super::queue::Ticket;
+use super::queue::{Queue, Ticket};
+use super::step::UnfinishedStep;
 use crate::process::Process;
-use crate::protocol::{Json, Millis, NodeId, Report, Write};
+use crate::protocol::{Input, Json, Millis, NodeId, Report, Write};
 
 #[derive(Debug, Default)]
 pub(crate) struct Host {
@@ -21,6 +22,12 @@ pub(crate) struct Host {
     pub disk: Disk,
     pub timers: BTreeMap<String, Ticket>,
     pub expired_timers: BTreeMap<String, u64>,
+    /// The inputs that its process has not read yet.
+    pub inbox: VecDeque<Input>,
+    /// The rest of a step that waits for a blocking write.
+    pub blocked: Option<UnfinishedStep>,
+    /// The nodes to which its process has been told that it is connected.
+    peers: BTreeSet<NodeId>,
 }
 
 /// A map from keys to JSON values. Writes are atomic, and complete in order.
@@ -34,12 +41,47 @@ pub(crate) struct Disk {
 }
 
 impl Host {
+    pub(crate) fn new(id: NodeId) -> Self {
+        Self { id, ..Self::default() }
+    }
+
     pub(crate) fn is_up(&self) -> bool {
         self.process.is_some()
     }
 
     pub(crate) fn leads(&self) -> bool {
         self.is_up() && self.report.is_leader()
+    }
+
+    /// Adds an input to the inbox. A process that resumes reads its clients' requests first, while it
+    /// still believes what it did before its pause.
+    pub(crate) fn receive(&mut self, input: Input, is_paused: bool) {
+        let is_news = match input {
+            Input::Connected(peer) => self.is_up() && self.peers.insert(peer),
+            Input::Disconnected(peer) => self.peers.remove(&peer),
+            Input::Start { .. }
+            | Input::Timer(_)
+            | Input::Message(_)
+            | Input::Written(_)
+            | Input::Request { .. } => self.is_up(),
+        };
+        let is_request = |input: &Input| matches!(input, Input::Request { .. });
+        if is_news && is_paused && is_request(&input) {
+            let last = self.inbox.iter().rposition(is_request);
+            self.inbox.insert(last.map_or(0, |position| position + 1), input);
+        } else if is_news {
+            self.inbox.push_back(input);
+        }
+    }
+
+    /// Ends the process. Returns the number of lost writes, if there was one.
+    pub(crate) fn kill(&mut self, queue: &mut Queue) -> Option<usize> {
+        self.process.take()?;
+        std::mem::take(&mut self.timers).into_values().for_each(|timer| queue.cancel(timer));
+        self.inbox.clear();
+        self.blocked = None;
+        self.peers.clear();
+        Some(self.disk.crash())
     }
 }
 
@@ -50,6 +92,13 @@ impl Disk {
 
     pub(crate) fn has_unconfirmed(&self) -> bool {
         !self.unconfirmed.is_empty()
+    }
+
+    /// Returns the keys of the oldest unconfirmed write, without their digits. They usually tell
+    /// which place in the program it comes from.
+    pub(crate) fn next_keys(&self) -> Option<BTreeSet<String>> {
+        let keys = self.unconfirmed.front()?.values.keys();
+        Some(keys.map(|key| key.replace(|it: char| it.is_ascii_digit(), "")).collect())
     }
 
     /// Makes the oldest write durable, and returns its ID.
@@ -67,8 +116,9 @@ impl Disk {
     }
 
     /// Returns the number of lost writes.
-    pub(crate) fn crash(&mut self) -> usize {
-        (self.busy_until, self.remaining) = (0, None);
+    fn crash(&mut self) -> usize {
+        self.busy_until = 0;
+        self.remaining = None;
         std::mem::take(&mut self.unconfirmed).len()
     }
 
@@ -99,14 +149,4 @@ pub(crate) fn running(hosts: &[Host], filter: impl Fn(&Host) -> bool) -> Vec<Nod
 /// Returns the leader of the latest term that has one.
 pub(crate) fn latest_leader(hosts: &[Host]) -> Option<NodeId> {
     hosts.iter().filter(|host| host.leads()).max_by_key(|host| host.report.term).map(|host| host.id)
-}
-
-/// Formats nodes as "n1, n2 and n3".
-pub(crate) fn names(nodes: &[NodeId]) -> String {
-    let mut nodes = nodes.to_vec();
-    nodes.sort_unstable();
-    match &Vec::from_iter(nodes.iter().map(|node| format!("n{node}")))[..] {
-        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
-        names => names.concat(),
-    }
 }

@@ -1,54 +1,60 @@
 //! One run: a plan's faults and requests, and then the checks of progress.
 //!
 //! ```text
-//!   faults --> a majority is connected --> all nodes are connected --> pass
+//!   faults --> a majority is connected --> all nodes are, without requests --> with requests --> pass
 //!      \\-- a rule is broken --> the lab tries to do damage --> fail with the damage, or the rule
 //! ```
 //! Every decision depends only on the plan and on the nodes' outputs, so a run repeats exactly.
 
+mod budget;
+mod checkers;
 mod clients;
 mod cluster;
+mod connections;
 mod faults;
 mod host;
 mod network;
+mod partition;
+mod progress;
 mod queue;
+mod step;
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
+use self::checkers::Checkers;
 use self::cluster::Cluster;
-use self::faults::Partition;
-use self::host::names;
+use self::partition::Partition;
+use self::progress::{Goal, PROBE_INTERVAL, PROGRESS_TIMEOUT, Progress};
 use self::queue::Event;
 use crate::checks::calm::{CalmChecker, check_budget};
 use crate::checks::{Property, Violation};
 use crate::keyed_rng::KeyedRng;
 use crate::plan::{CALM_DURATION, Plan};
 use crate::process::{Abort, Program};
-use crate::protocol::{Input, Message};
-use crate::protocol::{LOG_LIMIT, Millis, NodeId};
+use crate::protocol::{Input, Message, Millis, NodeId, names};
 use crate::stage::Stage;
+use crate::tally::Tally;
 use crate::trace::{Record, Trace};
 
 const POLL_INTERVAL: Millis = 10;
-/// The time between the new requests that the checks of progress send.
-const PROBE_INTERVAL: Millis = 50;
-const PROGRESS_TIMEOUT: Millis = 10_000;
-/// How long a run continues after a broken rule.
+/// How long a run continues after a broken rule, at the usual pace.
 const DAMAGE_TIMEOUT: Millis = 4000;
-/// The longest time for which a removed node keeps running.
+/// The longest time for which a removed node keeps running, at the usual pace.
 const STOP_INTERVAL: Millis = 1000;
 
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub failure: Option<Finding>,
-    /// The rule that was broken before the damage in `failure`.
-    pub cause: Option<Finding>,
     pub trace: Trace,
     /// The messages in transit at the end.
     pub in_flight: Vec<Message>,
     pub machines: NodeId,
     /// The messages of a calm run that count toward its budget.
     pub calm_messages: u64,
+    pub tally: Tally,
+    /// When each election was won.
+    pub elections: Vec<Millis>,
 }
 
 #[derive(Clone, Debug)]
@@ -57,6 +63,25 @@ pub(crate) struct Finding {
     pub at: Millis,
     /// The length of the trace at that moment.
     pub records: usize,
+    /// The last lines that the nodes have printed before it.
+    pub stderr: Vec<(NodeId, String)>,
+    /// The rule that was broken before this damage.
+    pub cause: Option<Box<Finding>>,
+}
+
+impl Finding {
+    /// Whether a student would take both for the same failure.
+    pub(crate) fn has_symptom_of(&self, other: &Self) -> bool {
+        let check = |it: &Self| (it.violation.property, it.violation.check);
+        // The end of a traceback names the error, and its numbers differ from run to run.
+        let error = |it: &Self| {
+            let lines = it.stderr.iter().rev().take(2).flat_map(|(_, line)| line.chars());
+            String::from_iter(lines.filter(|character| character.is_alphabetic()))
+        };
+        check(self) == check(other)
+            && self.cause.as_deref().map(check) == other.cause.as_deref().map(check)
+            && (self.violation.property != Property::Crash || error(self) == error(other))
+    }
 }
 
 /// Why a run ends.
@@ -68,6 +93,7 @@ enum Stop {
 }
 
 /// A node that lacks a committed entry, and can overwrite it.
+#[derive(Debug)]
 enum Threat {
     /// It is the first of these, and the others would vote for it.
     Candidate(Vec<NodeId>),
@@ -76,14 +102,15 @@ enum Threat {
 
 enum Phase {
     Faults,
-    Majority {
+    /// All nodes are connected, and the operator waits for a removal that it has requested.
+    Removal {
+        since: Millis,
+    },
+    /// Only these nodes are connected, and they must reach the goal.
+    Progress {
         since: Millis,
         nodes: Vec<NodeId>,
-    },
-    /// Each node must apply what was committed at the start.
-    Everyone {
-        since: Millis,
-        commit: u64,
+        goal: Goal,
     },
     Damage {
         writer: NodeId,
@@ -104,7 +131,7 @@ impl From<Violation> for Stop {
     }
 }
 
-pub(crate) fn run(plan: &Plan, program: &Program) -> Result<Outcome, Abort> {
+pub(crate) fn run(plan: &Plan, program: &Arc<Program>) -> Result<Outcome, Abort> {
     let (cluster, calm) = (Cluster::new(plan, program), CalmChecker::default());
     let mut run = Run { cluster, phase: Phase::Faults, calm, calm_messages: 0, rule: None };
     let Err(stop) = run.execute();
@@ -112,16 +139,17 @@ pub(crate) fn run(plan: &Plan, program: &Program) -> Result<Outcome, Abort> {
         use Property::*;
         matches!(it.property, ElectionSafety | StateMachineSafety | Linearizability | ExactlyOnce)
     };
-    let (failure, cause) = match stop {
+    let failure = match stop {
         Stop::Abort(abort) => return Err(abort),
         Stop::Violation(violation) if run.rule.is_none() || is_damage(&violation) => {
-            (Some(run.finding(violation)), run.rule.take())
+            Some(Finding { cause: run.rule.take().map(Box::new), ..run.finding(violation) })
         }
         // Anything else may only follow from the broken rule.
-        Stop::Violation(_) | Stop::NoDamage | Stop::Passed => (run.rule.take(), None),
+        Stop::Violation(_) | Stop::NoDamage | Stop::Passed => run.rule.take(),
     };
-    let Run { cluster: Cluster { mut trace, hosts, queue, .. }, calm_messages, .. } = run;
-    let mut in_flight = Vec::from_iter(queue.into_messages());
+    let Run { cluster, calm_messages, .. } = run;
+    let Cluster { mut trace, hosts, queue, network, checkers, .. } = cluster;
+    let mut in_flight = Vec::from_iter(queue.into_messages().chain(network.held));
     if let Some(failure) = &failure {
         // The run may have continued, to show the damage.
         for (_, record) in trace.records.drain(failure.records..) {
@@ -130,7 +158,8 @@ pub(crate) fn run(plan: &Plan, program: &Program) -> Result<Outcome, Abort> {
             }
         }
     }
-    Ok(Outcome { failure, cause, trace, in_flight, machines: hosts.len() as NodeId, calm_messages })
+    let (Checkers { tally, elections, .. }, machines) = (checkers, hosts.len() as NodeId);
+    Ok(Outcome { failure, trace, in_flight, machines, calm_messages, tally, elections })
 }
 
 impl Run<'_> {
@@ -146,19 +175,21 @@ impl Run<'_> {
             }
             self.cluster.handle(event)?;
             self.follow_broken_rules()?;
-            self.cluster.flush()?;
-            self.follow_broken_rules()?;
+            while self.cluster.advance()? {
+                self.follow_broken_rules()?;
+            }
         }
     }
 
     fn finding(&mut self, violation: Violation) -> Finding {
         let trace = &mut self.cluster.trace;
         trace.push(Record::Violation(violation.property));
-        Finding { violation, at: trace.now, records: trace.records.len() }
+        let (at, records) = (trace.now, trace.records.len());
+        Finding { violation, at, records, stderr: trace.last_printed(), cause: None }
     }
 
     fn follow_broken_rules(&mut self) -> Result<(), Stop> {
-        for (rule, threat) in std::mem::take(&mut self.cluster.broken_rules) {
+        for (rule, threat) in std::mem::take(&mut self.cluster.checkers.broken_rules) {
             if self.rule.is_none() {
                 self.rule = Some(self.finding(rule));
             }
@@ -171,7 +202,7 @@ impl Run<'_> {
 
     /// Lets a node that lacks a committed entry lead, and gives it entries to commit in its place.
     fn exploit(&mut self, threat: Threat) -> Result<(), Stop> {
-        let Cluster { faults, trace, queue, clients, .. } = &mut self.cluster;
+        let Cluster { faults, trace, queue, clients, network, .. } = &mut self.cluster;
         clients.stop_plan();
         match threat {
             Threat::Leader(writer) => {
@@ -187,44 +218,54 @@ impl Run<'_> {
                 )));
                 faults.replace(Some(Partition::Star(voters.clone())), trace);
                 queue.retain(|event| !matches!(event, Event::Deliver(_) | Event::Redeliver(_)));
+                network.held.clear();
                 voters.into_iter().try_for_each(|node| self.cluster.start(node))
             }
         }
     }
 
     fn poll(&mut self, now: Millis) -> Result<(), Stop> {
-        if self.rule.as_ref().is_some_and(|rule| now > rule.at + DAMAGE_TIMEOUT) {
+        let cluster = &mut self.cluster;
+        let damage_timeout = cluster.plan.pace.scale(DAMAGE_TIMEOUT);
+        if self.rule.as_ref().is_some_and(|rule| now > rule.at + damage_timeout) {
             return Err(Stop::NoDamage);
         }
-        let cluster = &mut self.cluster;
         let mut reachable = host::running(&cluster.hosts, |_| true);
         match &self.phase {
-            Phase::Majority { nodes, .. } => reachable.retain(|node| nodes.contains(node)),
+            Phase::Progress { nodes, .. } => reachable.retain(|node| nodes.contains(node)),
             Phase::Damage { writer } => reachable.retain(|node| node == writer),
-            Phase::Faults | Phase::Everyone { .. } => {}
+            Phase::Faults | Phase::Removal { .. } => {}
         }
-        cluster.clients.poll(&cluster.hosts, &reachable, &mut cluster.trace);
+        let is_quiet = matches!(self.phase, Phase::Progress { goal: Goal::CatchUpQuietly, .. });
+        if !is_quiet {
+            cluster.clients.poll(&cluster.hosts, &reachable, &mut cluster.trace);
+        }
         cluster.start_new_nodes()?;
         cluster.faults.poll(&cluster.hosts, &mut cluster.trace);
         match self.phase {
             Phase::Faults => return self.poll_faults(now),
-            Phase::Majority { since, .. } => match self.missing_progress(&reachable, since, 0) {
-                None => return self.connect_everyone(now),
-                Some(missing) => self.check_timeout(&reachable, since, missing)?,
-            },
-            Phase::Everyone { since, commit } => {
-                match self.missing_progress(&reachable, since, commit) {
-                    None => return Err(Stop::Passed),
-                    Some(missing) => self.check_timeout(&reachable, since, missing)?,
+            Phase::Removal { since } => {
+                if cluster.clients.leaving().is_none() || now >= since + PROGRESS_TIMEOUT {
+                    self.finish_removal(now);
+                    return Ok(());
+                }
+            }
+            Phase::Progress { since, goal, .. } => {
+                match (Progress { cluster, nodes: &reachable, since }).check(goal) {
+                    Ok(()) => return self.on_progress(goal, now),
+                    Err(violation) if now >= since + PROGRESS_TIMEOUT => {
+                        return Err(violation.into());
+                    }
+                    Err(_) => {}
                 }
             }
             Phase::Damage { .. } => {}
         }
         let Cluster { hosts, clients, trace, .. } = &mut self.cluster;
         let leaders = hosts.iter().filter(|host| host.leads() && reachable.contains(&host.id));
-        if let Some(leader) = leaders
-            .max_by_key(|host| host.report.term)
-            .filter(|_| now.is_multiple_of(PROBE_INTERVAL))
+        if !is_quiet
+            && now.is_multiple_of(PROBE_INTERVAL)
+            && let Some(leader) = leaders.max_by_key(|host| host.report.term)
         {
             clients.write_once(leader.id, trace);
         }
@@ -232,47 +273,44 @@ impl Run<'_> {
     }
 
     fn poll_faults(&mut self, now: Millis) -> Result<(), Stop> {
-        let Cluster { plan, hosts, faults, clients, network, logs, .. } = &self.cluster;
+        let Cluster { plan, hosts, faults, clients, network, checkers, .. } = &self.cluster;
         if plan.is_calm && now <= CALM_DURATION {
             self.calm_messages = network.messages;
             check_budget(plan, now, network.messages)?;
             if plan.stage == Stage::Snapshots {
                 let mut disks = hosts.iter().map(|host| (host.id, host.disk.bytes()));
                 disks.try_for_each(|(node, bytes)| {
-                    self.calm.check_disk(node, logs.commit_index(), bytes)
+                    self.calm.check_disk(node, checkers.logs.commit_index(), bytes)
                 })?;
             }
             return Ok(self.calm.check_leader(now, &host::reports(hosts))?);
         } else if faults.is_finished() && !clients.has_planned_requests() {
-            return self.connect_majority(now);
-        } else if now.is_multiple_of(STOP_INTERVAL) {
-            self.stop_removed_nodes(false);
+            return self.end_faults(now);
+        } else if now.is_multiple_of(plan.pace.scale(STOP_INTERVAL)) {
+            self.stop_removed_nodes();
         }
         Ok(())
     }
 
-    fn stop_removed_nodes(&mut self, include_pending: bool) {
-        let cluster = &mut self.cluster;
-        for position in 0..cluster.hosts.len() {
-            let host = &mut cluster.hosts[position];
-            let node = host.id;
-            if !host.is_retired && cluster.clients.is_removed(node, include_pending) {
-                host.is_retired = true;
-                cluster.trace.push(Record::Lab(format!("the operator stops n{node} for good")));
-                cluster.kill(node);
+    fn in_service(&self) -> Vec<NodeId> {
+        host::reports(&self.cluster.hosts).into_iter().map(|(node, _)| node).collect()
+    }
+
+    fn stop_removed_nodes(&mut self) {
+        for node in self.in_service() {
+            if self.cluster.clients.is_removed(node) {
+                self.cluster.retire(node, format!("the operator stops n{node} for good"));
             }
         }
     }
 
-    /// Ends the faults. In half of the seeds, a minority stays cut off.
-    fn connect_majority(&mut self, now: Millis) -> Result<(), Stop> {
-        // Nodes whose removal is unconfirmed stop too, because they could depose every leader (§6).
-        self.stop_removed_nodes(true);
-        let cluster = &mut self.cluster;
+    /// Restarts the nodes. In half of the seeds, a minority stays cut off at first.
+    fn end_faults(&mut self, now: Millis) -> Result<(), Stop> {
+        self.stop_removed_nodes();
+        let (mut nodes, cluster) = (self.in_service(), &mut self.cluster);
         cluster.clients.stop_plan();
+        cluster.faults.replace(None, &mut cluster.trace);
         cluster.queue.retain(|event| !matches!(event, Event::Crash { .. }));
-        let mut nodes =
-            Vec::from_iter(host::reports(&cluster.hosts).into_iter().map(|(node, _)| node));
         for node in &nodes {
             // A crash that was imminent may have stalled the disk.
             if cluster.hosts[usize::from(*node) - 1].disk.remaining.is_some() {
@@ -281,90 +319,57 @@ impl Run<'_> {
             cluster.start(*node)?;
         }
         let (rng, plan) = (KeyedRng::new(cluster.plan.seed).named("majority"), cluster.plan);
-        if plan.is_calm || plan.stage == Stage::Membership || rng.happens(50) {
-            return self.connect_everyone(now);
-        }
-        let minority = rng.sample(nodes.clone(), (nodes.len() - 1) / 2);
-        nodes.retain(|node| !minority.contains(node));
-        cluster.trace.push(Record::Lab(format!(
-            "{} are now connected, and must make progress",
-            names(&nodes)
-        )));
-        cluster.faults.replace(Some(Partition::Around(minority)), &mut cluster.trace);
-        self.phase = Phase::Majority { since: now, nodes };
-        Ok(())
-    }
-
-    fn connect_everyone(&mut self, now: Millis) -> Result<(), Stop> {
-        let Cluster { faults, trace, clients, logs, .. } = &mut self.cluster;
-        faults.replace(None, trace);
-        trace.push(Record::Lab("all nodes are now connected, and must make progress".to_owned()));
-        clients.read_everything();
-        self.phase = Phase::Everyone { since: now, commit: logs.commit_index() };
-        Ok(())
-    }
-
-    /// Returns what `nodes` have yet to do, and the property that requires it.
-    fn missing_progress(
-        &self,
-        nodes: &[NodeId],
-        since: Millis,
-        commit: u64,
-    ) -> Option<(Property, String)> {
-        let Cluster { plan, hosts, clients, logs, .. } = &self.cluster;
-        let mut hosts = hosts.iter().filter(|host| nodes.contains(&host.id));
-        let Some(leader) =
-            hosts.clone().filter(|host| host.leads()).max_by_key(|host| host.report.term)
-        else {
-            return Some((Property::Progress, "there is no leader".to_owned()));
-        };
-        let (term, leader) = (leader.report.term, leader.id);
-        let what = if let Some(other) = hosts.clone().find(|it| it.report.term != term) {
-            format!(
-                "n{} is in term {}, while n{leader} leads term {term}",
-                other.id, other.report.term
-            )
-        } else if plan.stage == Stage::Elections {
-            return None;
-        } else if clients.last_success < Some(since) {
-            let rate = 1000 / PROBE_INTERVAL;
-            format!("none of the new requests, {rate} per second, has succeeded")
-        } else if let Some(request) = clients.unfinished() {
-            format!("request {request} has not succeeded, although its client keeps retrying")
-        } else if let Some(node) = nodes.iter().find(|node| logs.applied(**node) < commit) {
-            format!(
-                "n{node} has applied only {} of the {commit} entries that were committed before",
-                logs.applied(*node)
-            )
+        if cluster.clients.leaving().is_some() {
+            let text = "all nodes are now connected, and the operator waits for its removal";
+            cluster.trace.push(Record::Lab(text.to_owned()));
+            self.phase = Phase::Removal { since: now };
+        } else if plan.is_calm || plan.stage == Stage::Membership || rng.happens(50) {
+            self.connect_everyone(now);
         } else {
-            let retained = |host: &host::Host| {
-                logs.applied(host.id).saturating_sub(host.report.snapshot.index)
-            };
-            let is_checked = plan.stage >= Stage::Snapshots && commit > 0;
-            let host = hosts.find(|host| is_checked && retained(host) > LOG_LIMIT)?;
-            let what = format!(
-                "n{} keeps {} applied entries in its log; the limit is {LOG_LIMIT}",
-                host.id,
-                retained(host)
-            );
-            return Some((Property::BoundedStorage, what));
-        };
-        Some((Property::Progress, what))
+            let minority = rng.sample(nodes.clone(), (nodes.len() - 1) / 2);
+            nodes.retain(|node| !minority.contains(node));
+            let text = format!("{} are now connected, and must make progress", names(&nodes));
+            cluster.trace.push(Record::Lab(text));
+            cluster.faults.replace(Some(Partition::Around(minority)), &mut cluster.trace);
+            self.phase = Phase::Progress { since: now, nodes, goal: Goal::Serve };
+        }
+        Ok(())
     }
 
-    fn check_timeout(
-        &self,
-        nodes: &[NodeId],
-        since: Millis,
-        (property, missing): (Property, String),
-    ) -> Result<(), Violation> {
-        if self.cluster.trace.now < since + PROGRESS_TIMEOUT {
-            return Ok(());
+    /// A Raft that changes its configuration on apply needs the node until its removal succeeds.
+    /// Another may fail to confirm the removal only because that node deposes every leader (§6).
+    fn finish_removal(&mut self, now: Millis) {
+        self.stop_removed_nodes();
+        if let Some(node) =
+            self.cluster.clients.leaving().filter(|it| self.in_service().contains(it))
+        {
+            self.cluster
+                .retire(node, format!("the operator stops n{node}, which may depose each leader"));
         }
-        let seconds = PROGRESS_TIMEOUT / 1000;
-        property.fails(format!(
-            "{} have been connected without loss for {seconds} s, but {missing}",
-            names(nodes)
-        ))
+        self.connect_everyone(now);
+    }
+
+    fn connect_everyone(&mut self, now: Millis) {
+        let Cluster { faults, trace, .. } = &mut self.cluster;
+        faults.replace(None, trace);
+        let text = "all nodes are now connected, and must catch up without new requests";
+        trace.push(Record::Lab(text.to_owned()));
+        let (nodes, goal) = (self.in_service(), Goal::CatchUpQuietly);
+        self.phase = Phase::Progress { since: now, nodes, goal };
+    }
+
+    fn on_progress(&mut self, goal: Goal, now: Millis) -> Result<(), Stop> {
+        match goal {
+            Goal::Serve => self.connect_everyone(now),
+            Goal::CatchUpQuietly if self.cluster.plan.stage > Stage::Elections => {
+                let Cluster { trace, clients, checkers, .. } = &mut self.cluster;
+                trace.push(Record::Lab("requests resume, and must succeed".to_owned()));
+                clients.read_everything();
+                let goal = Goal::CatchUp(checkers.logs.commit_index());
+                self.phase = Phase::Progress { since: now, nodes: self.in_service(), goal };
+            }
+            Goal::CatchUpQuietly | Goal::CatchUp(_) => return Err(Stop::Passed),
+        }
+        Ok(())
     }
 }

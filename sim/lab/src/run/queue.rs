@@ -21,6 +21,8 @@ pub(crate) enum Event {
         node: NodeId,
         start: u64,
     },
+    /// A fault begins or ends between two polls.
+    Wake,
     /// The lab advances its faults, clients and checks.
     Poll,
 }
