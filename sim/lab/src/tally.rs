@@ -14,8 +14,8 @@ pub(crate) struct Tally {
     pub snapshots: u64,
 }
 
-/// What each full cycle of themes must have. The Python solution has several times as many.
-const REQUIRED: Tally = Tally { leader_changes: 12, truncations: 2, snapshots: 2 };
+/// What each full cycle of themes must have. The Python solution has at least twice as many.
+const REQUIRED: Tally = Tally { leader_changes: 20, truncations: 2, snapshots: 2 };
 
 impl Tally {
     /// Describes what this many seeds should have had, but did not. A few seeds need nothing.

@@ -23,6 +23,8 @@ pub(crate) struct Trace {
 pub(crate) enum Record {
     /// Begins a step. The step's other records follow it.
     Input(NodeId, Input),
+    /// A blocking write is durable, and the step that issued it continues.
+    Resumed(NodeId, u64),
     Printed(NodeId, String),
     /// A report that differs from the previous one.
     Report(NodeId, Report),

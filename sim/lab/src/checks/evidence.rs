@@ -3,13 +3,16 @@
 //! The lab cannot read either. But a vote is a message from a node that has reached the term, and an
 //! acknowledgment is one from a node that has had the entry. From stage 3 on, each follows a
 //! confirmed write. Any message that could be one counts as one, so every correct Raft passes.
+//!
+//! If there is no majority without some node, that node has really voted or acknowledged. That is a
+//! *promise*, which it must keep after a restart.
 
 use std::collections::BTreeMap;
 
 use super::calm::EARLY_ENTRIES;
 use super::logs::Step;
 use super::quorums::Quorums;
-use super::{Check, Property};
+use super::{Check, Property, Violation};
 use crate::protocol::{Change, MAX_NODES, Message, Moment, NodeId, Position, Stamp, names};
 use crate::stage::Stage;
 
@@ -22,8 +25,7 @@ pub(crate) struct Evidence {
     terms: BTreeMap<u64, Moment>,
     /// When each node first had an entry, by the entry's index and term.
     entries: BTreeMap<(u64, u64), Holders>,
-    /// The latest term that has had a leader.
-    last_election: Option<u64>,
+    has_had_leader: bool,
 }
 
 type Holders = [Option<Moment>; MAX_NODES as usize];
@@ -39,12 +41,15 @@ struct History {
     /// Its term and snapshot index when it last sent a message with all its writes confirmed.
     stored_term: u64,
     stored_snapshot: u64,
+    /// The latest term in which an election has needed it, and the last entry whose commit has.
+    promised_term: u64,
+    promised_entry: Position,
 }
 
 impl Evidence {
     pub(crate) fn new(stage: Stage) -> Self {
         let (nodes, terms, entries) = Default::default();
-        Self { stage, clock: 0, nodes, terms, entries, last_election: None }
+        Self { stage, clock: 0, nodes, terms, entries, has_had_leader: false }
     }
 
     pub(crate) fn on_step(&mut self, step: &Step<'_>, message: Option<&Message>) {
@@ -106,7 +111,7 @@ impl Evidence {
         let has_written = history.stamp.write > 0;
         self.learn(node, index);
         // The initial members may all begin with the same entries.
-        if index == 0 || self.last_election.is_none() {
+        if index == 0 || !self.has_had_leader {
             Ok(())
         } else if step.is_start && !has_written {
             let what = format!("n{node} starts with a snapshot, but has never stored anything");
@@ -130,7 +135,7 @@ impl Evidence {
     /// Checks the step in which a node has become the leader.
     pub(crate) fn check_election(&mut self, step: &Step<'_>, quorums: &Quorums) -> Check {
         let (node, term) = (step.node, step.after.term);
-        self.last_election = self.last_election.max(Some(term));
+        self.has_had_leader = true;
         let mut voters = self.senders(node, |_, stamp| stamp.term >= term);
         if !is_majority(node, &voters, quorums) {
             let what = format!(
@@ -154,6 +159,10 @@ impl Evidence {
         };
         let ahead = Vec::from_iter(voters.extract_if(.., is_ahead));
         if is_majority(node, &voters, quorums) {
+            for voter in needed(node, &voters, quorums) {
+                let promised = &mut self.nodes.entry(voter).or_default().promised_term;
+                *promised = term.max(*promised);
+            }
             return Ok(());
         }
         let what = format!(
@@ -168,16 +177,39 @@ impl Evidence {
 
     /// Checks the step that was the first to commit an entry.
     pub(crate) fn check_commit(
-        &self,
-        node: NodeId,
+        &mut self,
+        step: &Step<'_>,
         index: u64,
         term: Option<u64>,
         quorums: &Quorums,
     ) -> Check {
         // The initial members may all begin with the same entries.
-        if self.last_election.is_none() {
+        if !self.has_had_leader {
             return Ok(());
         }
+        // A leader that waits for its disk may tell a follower of a commit before it reports that.
+        let is_follower = !step.before.is_leader() || step.before.term != step.after.term;
+        let others = self.senders(step.node, |_, _| is_follower);
+        if others.into_iter().any(|node| self.acknowledgments(node, index, term, quorums).is_ok()) {
+            return Ok(());
+        }
+        let holders = self.acknowledgments(step.node, index, term, quorums)?;
+        if let Some(term) = term.filter(|_| !is_follower) {
+            for holder in needed(step.node, &holders, quorums) {
+                self.nodes.entry(holder).or_default().promised_entry = Position { index, term };
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the nodes that may have acknowledged an entry to `node`, if they are enough.
+    fn acknowledgments(
+        &self,
+        node: NodeId,
+        index: u64,
+        term: Option<u64>,
+        quorums: &Quorums,
+    ) -> Result<Vec<NodeId>, Violation> {
         let terms = (index, term.unwrap_or(0))..=(index, term.unwrap_or(u64::MAX));
         let copies = self.entries.range(terms).map(|(_, holders)| holders);
         let mut holders = self.senders(node, |sender, stamp| {
@@ -189,24 +221,25 @@ impl Evidence {
                 "n{node} commits entry {index}, but among the nodes that had it, it has heard from {}",
                 only(&holders)
             );
-            return Property::Replication.fails_at(index, what);
+            return Err(Violation { index: Some(index), ..Property::Replication.violation(what) });
         }
         let created = copies.flatten().flatten().min().copied().unwrap_or(0);
         let early = self.remove_unstored(node, &mut holders, created);
         if is_majority(node, &holders, quorums) {
-            return Ok(());
+            return Ok(holders);
         }
         let what = format!(
             "n{node} commits entry {index}, but {} responded before a write of that entry was confirmed",
             names(&early)
         );
-        Property::Persistence.fails_at(index, what)
+        Err(Violation { index: Some(index), ..Property::Persistence.violation(what) })
     }
 
     /// Checks what a new process has loaded.
-    pub(crate) fn check_restart(&self, step: &Step<'_>, quorums: &Quorums) -> Check {
+    pub(crate) fn check_restart(&self, step: &Step<'_>) -> Check {
         let Step { node, after, .. } = *step;
-        let History { stored_term, stored_snapshot, .. } = self.nodes[&node];
+        let History { stored_term, stored_snapshot, promised_term, promised_entry, .. } =
+            self.nodes[&node];
         let (term, last) = (after.term, after.last());
         if term < last.term && last.term <= stored_term {
             let what = format!(
@@ -216,15 +249,21 @@ impl Evidence {
             );
             return Property::Persistence.fails_at(last.index, what);
         }
-        if let Some(elected) = self.last_election.filter(|elected| term < *elected) {
-            let informed = self.nodes.iter().filter(|(_, it)| it.stamp.term >= elected);
-            if !quorums.includes_majority(&Vec::from_iter(informed.map(|(id, _)| *id))) {
-                let what = format!(
-                    "n{node} restarts in term {term}. Term {elected} has had a leader, but no majority \
-                     remembers that term now"
-                );
-                return Property::Persistence.fails_in(elected, what);
-            }
+        if term < promised_term {
+            let what = format!(
+                "n{node} restarts in term {term}, although the leader of term {promised_term} was \
+                 elected with its vote"
+            );
+            return Property::Persistence.fails_in(promised_term, what);
+        }
+        let Position { index, term: entry_term } = promised_entry;
+        if index > after.snapshot.index && after.entry(index).is_none_or(|it| it.term != entry_term)
+        {
+            let what = format!(
+                "n{node} restarts without entry {index} of term {entry_term}, although its copy was \
+                 part of the majority that committed it"
+            );
+            return Property::Persistence.fails_at(index, what);
         }
         if after.snapshot.index + EARLY_ENTRIES >= stored_snapshot {
             return Ok(());
@@ -257,6 +296,13 @@ impl Evidence {
 
 fn is_majority(node: NodeId, others: &[NodeId], quorums: &Quorums) -> bool {
     quorums.includes_majority(&[others, &[node]].concat())
+}
+
+/// Returns those of `node` and `others` without which they are no majority.
+fn needed(node: NodeId, others: &[NodeId], quorums: &Quorums) -> Vec<NodeId> {
+    let all = [others, &[node]].concat();
+    let without = |one: NodeId| Vec::from_iter(all.iter().copied().filter(|it| *it != one));
+    all.iter().copied().filter(|one| !quorums.includes_majority(&without(*one))).collect()
 }
 
 fn only(nodes: &[NodeId]) -> String {

@@ -29,6 +29,7 @@ pub(super) fn select(stage: Stage, seed: u64) -> fn(&mut Draft) {
         0 if has_disks => torn_writes,
         8 => laggard,
         17 | 18 => returning_leader,
+        10 if has_changes => simultaneous_changes,
         9 | 19 if has_changes => interrupted_changes,
         9 => stale_leaders,
         19 if stage == Stage::KeyValue => stale_leaders,
@@ -243,17 +244,28 @@ fn torn_writes(draft: &mut Draft) {
     draft.requests(10);
 }
 
-/// Two changes begin at once, or two leaders each begin one that the other does not know of.
+/// Two leaders each begin a membership change that the other does not know of.
 fn interrupted_changes(draft: &mut Draft) {
     // Removed nodes are stopped at whole seconds, and the first leader needs the time to return.
-    let (at, is_leader) = (draft.draw(800..=950), draft.happens(60));
+    let (at, is_leader) = (draft.draw(800..=950), draft.happens(70));
     let depose = FaultKind::Depose { with_minority: true, requests: 0, lingers: 0 };
-    draft.plan.nodes = if is_leader { 4 } else { draft.pick(&[3, 3, 4]) };
-    draft.add_request(at, RequestKind::Add);
-    draft.add_request(at, RequestKind::Remove { is_leader });
+    draft.plan.nodes = 4;
     draft.request(400);
-    draft.fault(at, 700..=900, Aim::Leader, depose);
+    draft.add_request(at, RequestKind::Add);
+    let first = draft.fault(at, 700..=900, Aim::ChangesMembers, depose);
+    draft.after(first, 0, 700..=700, FaultKind::PostponeChange);
+    draft.add_request(at + 50, RequestKind::Remove { is_leader });
     draft.fault(at, 700..=900, Aim::Wins, depose);
+}
+
+/// A leader gets two changes at once. It and the new node are a majority only after both.
+fn simultaneous_changes(draft: &mut Draft) {
+    draft.plan.nodes = 3;
+    draft.request(400);
+    draft.add_request(600, RequestKind::Add);
+    draft.add_request(600, RequestKind::Remove { is_leader: false });
+    let depose = FaultKind::Depose { with_minority: true, requests: 0, lingers: 60 };
+    draft.fault(600, 700..=900, Aim::Leader, depose);
 }
 
 /// All nodes get the entry that removes the leader, but only one follower gets the next entry.

@@ -39,6 +39,7 @@ pub(crate) fn page(plan: &Plan, outcome: &Outcome, replay: &str) -> String {
             record,
             Record::Send(_)
                 | Record::Input(_, Input::Message(_) | Input::Timer(_) | Input::Written(_))
+                | Record::Resumed(..)
                 | Record::Printed(..)
                 | Record::Write { .. }
                 | Record::Applied(..)
@@ -89,7 +90,11 @@ fn subjects(outcome: &Outcome, failure: &Finding) -> Vec<Subject> {
         return stuck.node.map(|node| Subject::Member(index(node))).into_iter().collect();
     }
     let mut nodes = last_records.filter_map(|(_, record)| {
-        if let Record::Input(node, _) = record { Some(Subject::Member(index(*node))) } else { None }
+        if let Record::Input(node, _) | Record::Resumed(node, _) = record {
+            Some(Subject::Member(index(*node)))
+        } else {
+            None
+        }
     });
     entry.into_iter().chain(nodes.next()).collect()
 }
@@ -108,7 +113,9 @@ impl<'a> Causes<'a> {
             Record::Input(_, Input::Message(message)) => {
                 self.sends.get(&identity(message)).copied()
             }
-            Record::Input(node, Input::Written(id)) => self.writes.get(&(*node, *id)).copied(),
+            Record::Input(node, Input::Written(id)) | Record::Resumed(node, id) => {
+                self.writes.get(&(*node, *id)).copied()
+            }
             Record::Input(_, Input::Request { number, .. }) => self.calls.get(number).copied(),
             Record::Input(
                 _,
@@ -135,7 +142,7 @@ impl<'a> Causes<'a> {
 
     /// Notes a record. It has no event if the page leaves it out.
     fn add(&mut self, record: &'a Record, event: Option<u64>) {
-        if let Record::Input(..) = record {
+        if let Record::Input(..) | Record::Resumed(..) = record {
             self.step = event;
         } else if let (Record::Send(message), Some(event)) = (record, event) {
             self.sends.insert(identity(message), event);
@@ -181,7 +188,7 @@ fn event(record: &Record, reports: &BTreeMap<NodeId, Report>) -> Event {
         Record::Input(node, Input::Disconnected(peer)) => {
             other(node, Category::Raft, format!("has lost its connection to n{peer}"))
         }
-        Record::Input(node, Input::Written(id)) => {
+        Record::Input(node, Input::Written(id)) | Record::Resumed(node, id) => {
             other(node, Category::Writes, format!("has written #{id}"))
         }
         Record::Input(node, Input::Request { id, number, operation, .. }) => other(

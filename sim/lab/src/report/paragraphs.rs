@@ -13,6 +13,7 @@ const MAX_BODY_CHARS: usize = 200;
 const MAX_PRINTED_LINES: usize = 40;
 
 /// A step of a node, or one action of the lab.
+#[derive(Clone)]
 pub(super) struct Paragraph {
     pub at: Millis,
     /// The position of its first record in the trace.
@@ -108,6 +109,16 @@ pub(super) fn paragraphs(trace: &Trace) -> Vec<Paragraph> {
                     paragraphs[step].candidacy = candidates.get(node).copied();
                 }
                 printed = 0;
+            }
+            // A step that had to wait is shown once, at the time when its outputs take effect.
+            Record::Resumed(node, id) => {
+                let earlier = &mut paragraphs[links.writes[&(*node, *id)]];
+                let resumed = Paragraph { at: *at, position, ..earlier.clone() };
+                earlier.importance = Importance::Routine;
+                earlier.candidacy = None;
+                links.step = paragraphs.len();
+                links.writer = None;
+                paragraphs.push(resumed);
             }
             Record::FaultBegins { number, text, .. } => {
                 faults.insert(number, text);

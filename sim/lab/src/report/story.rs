@@ -28,7 +28,12 @@ fn select(outcome: &Outcome, failure: &Finding) -> Vec<Paragraph> {
         }
         let is_endless =
             matches!(finding.violation.property, Property::StableLeader | Property::MessageBudget);
-        select_last(&mut paragraphs[..end], if is_endless { STUCK_STEPS } else { 1 });
+        // A node may get several inputs at once, after a pause or from a link that was held back.
+        let steps = paragraphs[..end].iter().rev().filter(|it| !it.nodes.is_empty());
+        let node = steps.clone().next().map(|it| it.nodes[0]);
+        let burst = steps.take_while(|it| it.at == finding.at && Some(it.nodes[0]) == node);
+        let last = if is_endless { STUCK_STEPS } else { burst.count().clamp(1, MAX_STEPS) };
+        select_last(&mut paragraphs[..end], last);
         let shown = (0..end).rev().filter(|it| paragraphs[*it].importance == Importance::Always);
         let mut traced = Vec::from_iter(shown.take(TRACED_STEPS));
         // A vote that does not decide an election changes no report.

@@ -1,5 +1,7 @@
 //! Bounds the steps of a run, and the memory that the lab needs for it.
 
+use std::collections::BTreeSet;
+
 use crate::checks::{Check, Property};
 use crate::plan::Pace;
 use crate::protocol::{Actions, Change, Millis, Outputs, Report};
@@ -10,17 +12,20 @@ const MAX_BYTES: usize = 256 << 20;
 /// What the lab needs to keep an output, or an entry of a reported log, beside its text.
 const OUTPUT_BYTES: usize = 250;
 const ENTRY_BYTES: usize = 100;
+/// The same for each name of a timer, which every node may use.
+const TIMER_BYTES: usize = 2000;
 
 #[derive(Debug)]
 pub(crate) struct Budget {
     max_steps: u64,
     steps: u64,
     bytes: usize,
+    timers: BTreeSet<String>,
 }
 
 impl Budget {
     pub(crate) fn new(pace: Pace) -> Self {
-        Self { max_steps: pace.scale(MAX_STEPS), steps: 0, bytes: 0 }
+        Self { max_steps: pace.scale(MAX_STEPS), steps: 0, bytes: 0, timers: BTreeSet::new() }
     }
 
     /// Counts text that the lab keeps.
@@ -32,6 +37,12 @@ impl Budget {
         self.steps += 1;
         self.bytes += OUTPUT_BYTES / 2;
         outputs.parts.iter().for_each(|actions| self.add_actions(actions));
+        for name in outputs.timers.keys() {
+            if !self.timers.contains(name) {
+                self.timers.insert(name.clone());
+                self.bytes += TIMER_BYTES;
+            }
+        }
         if !outputs.report.has_same_log(before) {
             let entries = outputs.report.log.iter();
             self.bytes += entries.map(|it| ENTRY_BYTES + it.command.as_str().len()).sum::<usize>();
@@ -70,6 +81,26 @@ impl Budget {
             ))
         } else {
             Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_timers_and_empty_writes_use_up_the_budget() {
+        let timer = |n: usize| format!(r#"{{"type":"timer","name":"{n}","min":1}}"#);
+        let write = |_| r#"{"type":"write","id":1,"values":{}}"#.to_owned();
+        for (line, count, steps) in
+            [(timer as fn(usize) -> String, 140_000, 1), (write, 1000, 1100)]
+        {
+            let (mut budget, before) = (Budget::new(Pace::USUAL), Report::default());
+            let mut outputs = Outputs::new(before.clone(), false);
+            (0..count).for_each(|n| assert_eq!(outputs.add(&line(n)), Ok(false)));
+            (0..steps).for_each(|_| budget.add_step(&before, &outputs));
+            assert_eq!(budget.check(0, 0).unwrap_err().property, Property::Resources);
         }
     }
 }

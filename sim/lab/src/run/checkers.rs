@@ -74,7 +74,7 @@ impl Checkers {
             self.note(rule, None);
         }
         if step.is_start {
-            self.note(self.evidence.check_restart(step, quorums), None);
+            self.note(self.evidence.check_restart(step), None);
         }
         let rule = self.logs.check_rules(step);
         self.note(rule, None);
@@ -94,7 +94,7 @@ impl Checkers {
     /// Checks the entries after `before` that the step was the first to commit.
     fn check_commits(&mut self, step: &Step<'_>, before: u64, quorums: &Quorums) {
         let rule = (before + 1..=self.logs.commit_index()).try_for_each(|index| {
-            self.evidence.check_commit(step.node, index, self.logs.committed_term(index), quorums)
+            self.evidence.check_commit(step, index, self.logs.committed_term(index), quorums)
         });
         self.note(rule, None);
     }

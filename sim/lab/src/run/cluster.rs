@@ -204,12 +204,13 @@ impl<'a> Cluster<'a> {
         let Some(id) = self.host(node).disk.confirm() else { return Ok(()) };
         self.checkers.evidence.on_written(node);
         if let Some(step) = self.host(node).blocked.take() {
-            self.trace.push(Record::Input(node, Input::Written(id)));
+            self.trace.push(Record::Resumed(node, id));
             self.perform(node, step)?;
         } else {
             self.step(node, Input::Written(id))?;
         }
-        if let Some(pair) = keys.zip(self.host(node).disk.next_keys()).map(<[_; 2]>::from)
+        if self.host(node).disk.is_between_writes()
+            && let Some(pair) = keys.zip(self.host(node).disk.next_keys()).map(<[_; 2]>::from)
             && !self.torn.contains(&pair)
             && self.faults.trigger(Aim::IsBetweenWrites, node, &self.hosts, &mut self.trace)
         {
@@ -225,7 +226,15 @@ impl<'a> Cluster<'a> {
         self.budget.add_step(&before, &outputs);
         self.budget.check(self.network.messages, self.trace.now)?;
         let had_unconfirmed = self.host(node).disk.has_unconfirmed();
-        let step = UnfinishedStep { input, before, outputs, had_unconfirmed, has_committed: false };
+        let follows_write = matches!(input, Input::Written(_));
+        let step = UnfinishedStep {
+            input,
+            before,
+            outputs,
+            had_unconfirmed,
+            follows_write,
+            has_committed: false,
+        };
         let message = if let Input::Message(message) = &step.input { Some(message) } else { None };
         self.checkers.evidence.on_step(&step.view(node, self.trace.now), message);
         self.perform(node, step)
@@ -275,7 +284,9 @@ impl<'a> Cluster<'a> {
             self.trace.push(Record::Report(node, step.after.clone()));
         }
         self.trace.push_changes(node, &changes);
-        writes.into_iter().for_each(|write| self.write(node, write));
+        for (position, write) in writes.into_iter().enumerate() {
+            self.write(node, write, position > 0 || unfinished.follows_write);
+        }
 
         let (commit, quorums) = (self.checkers.logs.commit_index(), &self.clients.quorums);
         self.checkers.check_changes(&step, &changes, quorums)?;
@@ -296,6 +307,7 @@ impl<'a> Cluster<'a> {
         if is_last {
             self.aim_faults(node, &unfinished, replies.is_empty());
         } else {
+            unfinished.follows_write = true;
             self.host(node).blocked = Some(unfinished);
         }
         Ok(())
@@ -355,7 +367,7 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    fn write(&mut self, node: NodeId, write: Write) {
+    fn write(&mut self, node: NodeId, write: Write, is_continuation: bool) {
         let (now, values) = (self.trace.now, host::object(&write.values));
         self.trace.push(Record::Write {
             node,
@@ -365,7 +377,7 @@ impl<'a> Cluster<'a> {
         let latency = if self.faults.has(FaultKind::SlowDisks) { 15..=40 } else { 1..=3 };
         let done = now + self.rng.named("disk").of(node).of(now).within(latency);
         let host = self.host(node);
-        host.disk.submit(write);
+        host.disk.submit(write, is_continuation);
         // Writes overlap but do not overtake each other, so many small ones cost no more than one.
         host.disk.busy_until = done.max(host.disk.busy_until);
         let (at, start) = (host.disk.busy_until, host.starts);
@@ -393,9 +405,6 @@ impl<'a> Cluster<'a> {
             self.queue.push(self.trace.now + rng.within(range), Event::Timer(node, name.clone()));
         // The timer that it replaces may have expired while the node was paused or blocked.
         host.inbox.retain(|input| !matches!(input, Input::Timer(expired) if *expired == name));
-        if !host.timers.contains_key(&name) && expired == 0 {
-            self.budget.keep(&name);
-        }
         if let Some(replaced) = host.timers.insert(name, ticket) {
             self.queue.cancel(replaced);
         }

@@ -11,7 +11,7 @@ use crate::trace::{Record, Trace};
 const AIM_TIMEOUT: Millis = 1000;
 
 /// What a fault needs the run to do.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Effect {
     Crash {
         node: NodeId,
@@ -38,7 +38,7 @@ pub(crate) struct Faults {
     following: Vec<(Fault, NodeId)>,
     active: Vec<Active>,
     pub effects: Vec<Effect>,
-    /// The node that is being added, which a fault prefers as the leader's companion.
+    /// The node that is being added, which a fault prefers as a companion until it has a term.
     pub joining: Option<NodeId>,
 }
 
@@ -285,17 +285,20 @@ impl Faults {
     fn partition(&self, fault: Fault, node: NodeId, hosts: &[Host]) -> Option<Partition> {
         let half = host::reports(hosts).len() / 2;
         let is_reachable = |host: &Host| host.id != node && !self.is_cut(node, host.id);
-        let reachable = host::running(hosts, is_reachable);
         let leader = host::latest_leader(hosts);
         let followers = host::running(hosts, |host| is_reachable(host) && Some(host.id) != leader);
         let rng = self.rng.of(fault.number);
         match fault.kind {
             FaultKind::Isolate { with_minority } | FaultKind::Depose { with_minority, .. } => {
-                let mut group = match self.joining.filter(|id| reachable.contains(id)) {
-                    _ if !with_minority => Vec::new(),
-                    Some(joining) => vec![joining],
-                    None => rng.sample(followers, half.saturating_sub(1)),
-                };
+                let is_new = |host: &Host| Some(host.id) == self.joining && host.report.term == 0;
+                let followers =
+                    followers.into_iter().filter(|id| Some(*id) != self.joining).collect();
+                let mut group =
+                    match host::running(hosts, |it| is_reachable(it) && is_new(it)).pop() {
+                        _ if !with_minority => Vec::new(),
+                        Some(joining) => vec![joining],
+                        None => rng.sample(followers, half.saturating_sub(1)),
+                    };
                 group.push(node);
                 Some(Partition::Around(group))
             }

@@ -34,10 +34,17 @@ pub(crate) struct Host {
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     values: BTreeMap<String, Json>,
-    unconfirmed: VecDeque<Write>,
+    unconfirmed: VecDeque<Unconfirmed>,
     pub busy_until: Millis,
     /// The writes that it still confirms, if a crash is imminent.
     pub remaining: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Unconfirmed {
+    write: Write,
+    /// Whether it follows a write of the same step, or the confirmation of one.
+    is_continuation: bool,
 }
 
 impl Host {
@@ -86,8 +93,8 @@ impl Host {
 }
 
 impl Disk {
-    pub(crate) fn submit(&mut self, write: Write) {
-        self.unconfirmed.push_back(write);
+    pub(crate) fn submit(&mut self, write: Write, is_continuation: bool) {
+        self.unconfirmed.push_back(Unconfirmed { write, is_continuation });
     }
 
     pub(crate) fn has_unconfirmed(&self) -> bool {
@@ -97,13 +104,18 @@ impl Disk {
     /// Returns the keys of the oldest unconfirmed write, without their digits. They usually tell
     /// which place in the program it comes from.
     pub(crate) fn next_keys(&self) -> Option<BTreeSet<String>> {
-        let keys = self.unconfirmed.front()?.values.keys();
+        let keys = self.unconfirmed.front()?.write.values.keys();
         Some(keys.map(|key| key.replace(|it: char| it.is_ascii_digit(), "")).collect())
+    }
+
+    pub(crate) fn is_between_writes(&self) -> bool {
+        self.unconfirmed.front().is_some_and(|next| next.is_continuation)
     }
 
     /// Makes the oldest write durable, and returns its ID.
     pub(crate) fn confirm(&mut self) -> Option<u64> {
-        let Write { id, values } = self.unconfirmed.pop_front_if(|_| self.remaining != Some(0))?;
+        let Write { id, values } =
+            self.unconfirmed.pop_front_if(|_| self.remaining != Some(0))?.write;
         self.remaining = self.remaining.map(|count| count - 1);
         for (key, value) in values {
             if value.as_str() == "null" {

@@ -14,6 +14,8 @@ pub(crate) struct UnfinishedStep {
     pub outputs: Outputs,
     /// Whether an earlier write of the node was still unconfirmed when it began.
     pub had_unconfirmed: bool,
+    /// Whether its next part follows the confirmation of a write.
+    pub follows_write: bool,
     /// Whether it has committed an entry first, in any of its parts.
     pub has_committed: bool,
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::mistakes::Mistake;
-use crate::support::{SOLUTION, Student, edit, has_python};
+use crate::support::{SOLUTION, Student, edit, has_python, source};
 
 #[test]
 fn the_solution_passes_each_stage() {
@@ -57,6 +57,48 @@ fn figure_8_is_shrunk_to_a_lost_entry_and_replays() {
 }
 
 #[test]
+fn a_failure_of_progress_shows_where_it_began_and_keeps_its_symptom() {
+    if !has_python() {
+        return;
+    }
+    let mistake = Mistake::named("next-index-never-decreases");
+    let student = Student::new(&mistake.plant());
+    let symptom = |options: &str| {
+        let output = student.grade(&format!("{} {options}", mistake.options()));
+        output.expect(1, &["is stuck from here on"]);
+        let time = |line: &str| line.split_whitespace().next()?.parse::<u64>().ok();
+        let times = Vec::from_iter(output.text.lines().filter_map(time));
+        let [.., last_step, timeout] = times[..] else { panic!("{}", output.text) };
+        assert!(timeout - last_step > 9000, "{}", output.text);
+        let (_, missing) = output.after("Actual:").split_once("but").unwrap();
+        missing.replace(char::is_numeric, "")
+    };
+    assert_eq!(symptom(""), symptom("--no-shrink"));
+}
+
+#[test]
+fn a_double_vote_shows_the_steps_that_decided_it() {
+    if !has_python() {
+        return;
+    }
+    let mistake = Mistake::named("votes-twice");
+    let print =
+        "print(f'n{self.id} votes in term {self.term}')\n            self.voted_for = sender";
+    let student = Student::new(&edit(&mistake.plant(), "self.voted_for = sender", print));
+    let output = student.grade(&format!("{} --no-shrink", mistake.options()));
+    let term = output.after("Actual:").rsplit(' ').next().unwrap();
+    let count = |node| output.text.matches(&format!("| n{node} votes in term {term}\n")).count();
+    assert!((1..=5).any(|node| count(node) >= 2), "{}", output.text);
+}
+
+#[test]
+fn the_solution_has_its_own_copy_of_the_library_of_the_starter() {
+    let copy = source("solutions/python/lab.py");
+    assert!(!copy.is_symlink());
+    assert_eq!(fs::read(copy).unwrap(), fs::read(source("kits/python/lab.py")).unwrap());
+}
+
+#[test]
 fn stderr_appears_at_its_step_and_in_the_timeline() {
     if !has_python() {
         return;
@@ -92,7 +134,7 @@ fn json_has_a_grade_per_stage() {
         return;
     }
     let student = Student::new(&Mistake::named("followers-never-apply").plant());
-    let grade = student.grade_json("--stage 1,2 --seeds 7000..7003");
+    let grade = student.grade_json("--stage 1,2 --seeds 7000..7003", 1);
     let (first, second) = (&grade["stages"][0], &grade["stages"][1]);
     assert_eq!((&first["passed"], &first["seeds_passed"]), (&true.into(), &3.into()));
     assert_eq!((&second["passed"], &second["seeds"]), (&false.into(), &3.into()));

@@ -4,5 +4,8 @@
 
 mod errors;
 mod grading;
+mod honesty;
+mod libraries;
 mod mistakes;
+mod processes;
 mod support;

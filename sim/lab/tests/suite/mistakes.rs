@@ -42,6 +42,11 @@ impl Mistake {
     /// Returns the seed and the property that a student would be shown.
     fn find(&self, options: &str) -> Option<String> {
         let output = Student::new(&self.plant()).grade(&format!("{options} --no-shrink"));
+        assert!(
+            self.name.starts_with("figure-8") || !output.text.contains("Figure 8"),
+            "{}",
+            output.text
+        );
         let line = |prefix| output.text.lines().find_map(|line| line.strip_prefix(prefix));
         let (property, _) = line("Violated: ").or(line("Broken rule: "))?.split_once(" (")?;
         let seed = line("Replay: ")?.split_once("--seed ")?.1.split(' ').next()?;

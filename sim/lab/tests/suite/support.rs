@@ -73,10 +73,16 @@ impl Student {
         self.shell(&format!("quorate-lab {options} -- python3 -S raft.py"))
     }
 
-    pub(crate) fn grade_json(&self, options: &str) -> Value {
-        let Output { code, text } = self.grade(&format!("--json {options}"));
-        let grade: Value = serde_json::from_str(&text).expect(&text);
-        assert_eq!(code, i32::from(grade["passed"] != true), "{text}");
+    pub(crate) fn grade_json(&self, options: &str, code: i32) -> Value {
+        self.json(&format!("{options} -- python3 -S raft.py"), code)
+    }
+
+    #[track_caller]
+    pub(crate) fn json(&self, arguments: &str, code: i32) -> Value {
+        let output = self.shell(&format!("quorate-lab --json {arguments}"));
+        let grade: Value =
+            serde_json::from_str(&output.expect(code, &[]).text).expect(&output.text);
+        assert_eq!(grade["passed"], code == 0, "{grade}");
         grade
     }
 }
