@@ -90,6 +90,8 @@ pub(super) struct Spool {
     /// Whether the last attempt to save a segment has failed, or found no space.
     pub is_blocked: bool,
     files: Vec<SpoolFile>,
+    /// The size of the files whose removal has failed. They count toward the limit.
+    unremoved_bytes: u64,
     outstanding: Option<Operation>,
 }
 
@@ -97,11 +99,18 @@ pub(super) struct Spool {
 enum Operation {
     Write(SpoolFile),
     Read(SpoolFile),
+    Remove(SpoolFile),
 }
 
 impl Spool {
     pub(crate) fn new(files: &[SpoolFile]) -> Self {
-        Self { disk: None, is_blocked: false, files: files.to_vec(), outstanding: None }
+        Self {
+            disk: None,
+            is_blocked: false,
+            files: files.to_vec(),
+            unremoved_bytes: 0,
+            outstanding: None,
+        }
     }
 
     /// Whether it has files, or the buffer needs it.
@@ -110,7 +119,7 @@ impl Spool {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.files.iter().map(|file| file.bytes).sum()
+        self.unremoved_bytes + self.files.iter().map(|file| file.bytes).sum::<u64>()
     }
 
     /// The segments with entries up to `save_through` are saved even if memory is available.
@@ -126,6 +135,7 @@ impl Spool {
         }
         free_memory(cx);
         if let Some(file) = self.take_unused(backlog, cx) {
+            self.outstanding = Some(Operation::Remove(file));
             return Some(Task::RemoveSpool(file));
         }
         if let Some(file) = cx.archiver.writers.iter().find_map(Writer::segment_to_load) {
@@ -185,7 +195,9 @@ impl Spool {
                     cx.events.extend(discard_spooled(writer));
                 }
             }
-            (Some(Operation::Read(_)), Err(Failed)) | (None, _) => {}
+            (Some(Operation::Remove(file)), Err(Failed)) => self.unremoved_bytes += file.bytes,
+            (Some(Operation::Read(_)), Err(Failed)) | (Some(Operation::Remove(_)), Ok(_)) => {}
+            (None, _) => unreachable!("no operation is outstanding"),
         }
     }
 }

@@ -258,7 +258,7 @@ fn the_confirmation_of_an_earlier_round_releases_no_call() {
 fn a_repeated_grant_or_revocation_leaves_no_stale_timer() {
     let revoked = Fact::LeaseRevoked(LeaseId(8));
     let facts = [granted(7, 5, None), granted(7, 9, None), granted(8, 3, None)];
-    let mut timers = timers(&[&facts[..], &[revoked.clone(), revoked]].concat());
+    let mut timers = timers(&[&facts[..], &[revoked, revoked]].concat());
     let found = checks(&mut timers, 0, 30 * SECOND);
     let expiries = found.iter().map(|(now, due)| (now / SECOND, &due.expired[..]));
     assert_eq!(Vec::from_iter(expiries), [(9, &[LeaseId(7)][..])]);

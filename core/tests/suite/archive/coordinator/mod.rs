@@ -30,6 +30,7 @@ struct Machine {
     has_marker: bool,
     has_leader: bool,
     spool: BTreeMap<String, Bytes>,
+    can_remove_spool: bool,
     disk: Disk,
     upload_seconds: u64,
     /// When each task returns. One that times out is `None`.
@@ -54,6 +55,7 @@ impl Machine {
             has_marker: false,
             has_leader: true,
             spool: BTreeMap::new(),
+            can_remove_spool: true,
             disk: Disk { size: 100 << 30, spare: 50 << 30 },
             upload_seconds: 0,
             pending: Vec::new(),
@@ -164,6 +166,7 @@ impl Machine {
                 let upload = file.decode(&self.spool[&file.file_name()]);
                 return Some(upload.map_or(Response::IsIntact(false), Response::Segment));
             }
+            Task::RemoveSpool(_) if !self.can_remove_spool => return None,
             Task::RemoveSpool(file) => drop(self.spool.remove(&file.file_name())),
             _ if self.bucket.is_down => return None,
             Task::PutReport(name, content) => self.replace(name, Some(content))?,

@@ -108,3 +108,18 @@ fn the_next_process_counts_the_revisions_that_a_crash_skipped() {
     machine.crash();
     assert_eq!(skipped(machine), 99);
 }
+
+#[test]
+fn segments_that_cannot_be_removed_count_toward_the_limit_of_the_spool() {
+    let mut machine = scaled();
+    machine.config.spool_bytes = 100_000;
+    machine.can_remove_spool = false;
+    machine.crash();
+    for is_down in [false, true, false, true, false, true] {
+        machine.bucket.is_down = is_down;
+        machine.write(if is_down { 80 } else { 10 }, 1000);
+        machine.wait(if is_down { 0 } else { 3000 });
+    }
+    assert!((50_000..=100_000).contains(&machine.spool_bytes()), "{}", machine.spool_bytes());
+    assert_eq!(machine.status().spooled_bytes, machine.spool_bytes());
+}
