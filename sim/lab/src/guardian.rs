@@ -86,5 +86,7 @@ impl Drop for Guardian {
 }
 
 fn children() -> impl Iterator<Item = Pid> {
-    procfs::processes().filter(|process| process.parent == Some(getpid())).map(|process| process.id)
+    procfs::processes(Pid::INIT)
+        .filter(|process| process.parent == Some(getpid()))
+        .map(|process| process.id)
 }

@@ -41,7 +41,9 @@ pub(crate) fn grade(
     );
     let nondeterminism =
         sweep.find_nondeterminism(if end.is_some() { 0 } else { REPEATED_SEEDS })?;
+    let mut seeds_passed = end.unwrap_or(sweep.len()) - failures.len();
     if !allows_nondeterminism && let Some((seed, message)) = &nondeterminism {
+        seeds_passed = 0;
         listed.push(json!({
             "seed": seed,
             "property": "Determinism",
@@ -62,7 +64,7 @@ pub(crate) fn grade(
         "passed": verdict == Verdict::Passed,
         "inconclusive": shortfall,
         "seeds": sweep.len(),
-        "seeds_passed": end.unwrap_or(sweep.len()) - failures.len(),
+        "seeds_passed": seeds_passed,
         "leader_changes": tally.leader_changes,
         "truncations": tally.truncations,
         "snapshots": tally.snapshots,

@@ -15,9 +15,11 @@ pub(crate) struct Stat {
     pub resident_bytes: u64,
 }
 
-pub(crate) fn processes() -> impl Iterator<Item = Stat> {
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| {
-        let id = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+/// Returns the processes whose ID is at least `first`.
+pub(crate) fn processes(first: Pid) -> impl Iterator<Item = Stat> {
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |entry| {
+        let id = entry.file_name().to_str()?.parse().ok().filter(|id| *id >= first.as_raw_pid());
+        let id = Pid::from_raw(id?)?;
         let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
         let fields = fields(&stat);
         let process = |position: usize| {

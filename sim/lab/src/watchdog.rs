@@ -15,6 +15,8 @@ use crate::procfs;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a process with fast steps is sampled, for its memory.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(500);
+/// It is also sampled before these steps, so that a short run gets the same verdict each time.
+const SAMPLED_STEPS: [u64; 3] = [2, 32, 256];
 const MAX_CPU: Duration = Duration::from_secs(2);
 /// The first step includes the start of an interpreter, or a compiler.
 const MAX_FIRST_CPU: Duration = Duration::from_secs(20);
@@ -105,7 +107,10 @@ impl Watchdog {
             return Err(Exceeded::RunTime(self.limits));
         }
         if now - self.sampled >= MEMORY_INTERVAL {
-            self.sample()?;
+            self.sample(Pid::INIT)?;
+        } else if SAMPLED_STEPS.contains(&self.steps) {
+            // This is cheaper, and misses a child only if process IDs have just wrapped around.
+            self.sample(self.group)?;
         }
         Ok(())
     }
@@ -117,7 +122,7 @@ impl Watchdog {
         } else if self.step.started.elapsed() > MAX_ELAPSED {
             return Err(Exceeded::StepTime);
         }
-        let Some(Sample { cpu, is_runnable, .. }) = self.sample()? else { return Ok(()) };
+        let Some(Sample { cpu, is_runnable, .. }) = self.sample(Pid::INIT)? else { return Ok(()) };
         let (max_cpu, max_idle) =
             if self.steps == 1 { (MAX_FIRST_CPU, MAX_FIRST_IDLE) } else { (MAX_CPU, MAX_IDLE) };
         let step = &mut self.step;
@@ -134,10 +139,10 @@ impl Watchdog {
     }
 
     /// Checks the memory. Returns `None` if the system does not show the group.
-    fn sample(&mut self) -> Result<Option<Sample>, Exceeded> {
+    fn sample(&mut self, first: Pid) -> Result<Option<Sample>, Exceeded> {
         self.sampled = Instant::now();
         let mut sample = None;
-        for process in procfs::processes().filter(|it| it.group == Some(self.group)) {
+        for process in procfs::processes(first).filter(|it| it.group == Some(self.group)) {
             let total = sample.get_or_insert_with(Sample::default);
             total.cpu += process.cpu;
             total.resident_bytes += process.resident_bytes;

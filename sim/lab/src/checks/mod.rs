@@ -25,11 +25,11 @@ pub(crate) struct Violation {
 }
 
 /// Where a cluster has stopped making progress.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Stuck {
     pub since: Millis,
-    /// The node that lags, unless the whole cluster does.
-    pub node: Option<NodeId>,
+    /// The one node that lags, or all that are connected.
+    pub nodes: Vec<NodeId>,
 }
 
 pub(crate) type Check = Result<(), Violation>;

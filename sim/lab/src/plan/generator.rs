@@ -49,7 +49,17 @@ impl Draft {
             if stage == Stage::Membership { &[3, 4, 4] } else { &[3, 3, 3, 4, 5, 5] };
         let nodes = rng.named("nodes").pick(sizes).unwrap_or(3);
         let (faults, requests) = (Vec::new(), Vec::new());
-        let plan = Plan { stage, options, pace, seed, nodes, is_calm: false, faults, requests };
+        let plan = Plan {
+            stage,
+            options,
+            pace,
+            seed,
+            nodes,
+            is_calm: false,
+            loses_leader: false,
+            faults,
+            requests,
+        };
         Self { plan, rng, draws: 0 }
     }
 

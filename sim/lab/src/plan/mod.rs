@@ -28,6 +28,8 @@ pub(crate) struct Plan {
     pub nodes: NodeId,
     /// Whether the checks for a run without faults apply. Shrinking does not change it.
     pub is_calm: bool,
+    /// Whether the first check of progress must do without the latest leader.
+    pub loses_leader: bool,
     pub faults: Vec<Fault>,
     /// In the order of their times.
     pub requests: Vec<Request>,
@@ -108,6 +110,7 @@ pub(crate) enum FaultKind {
     /// The node and its disk do nothing. Its inputs wait.
     Pause,
     StallDisk,
+    StallTimers,
     /// The node crashes after this long. Until then, its disk confirms at most this many writes.
     Crash {
         after: Millis,

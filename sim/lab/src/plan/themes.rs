@@ -21,15 +21,18 @@ pub(super) fn select(stage: Stage, seed: u64) -> fn(&mut Draft) {
         13 => long_stale_logs,
         5 if stage >= Stage::KeyValue => stale_leaders,
         15 if stage >= Stage::Snapshots => laggard,
-        4 | 5 | 14 | 15 => rival_candidates,
+        15 => late_candidate,
+        4 | 5 | 14 => rival_candidates,
         6 => bad_network,
         16 => held_links,
         7 if has_disks => power_cuts,
         17 if has_disks => stalled_disks,
+        0 if has_changes => absent_member,
         0 if has_disks => torn_writes,
         8 => laggard,
         17 | 18 => returning_leader,
         10 if has_changes => simultaneous_changes,
+        10 if stage > Stage::Elections => conflicting_survivors,
         9 | 19 if has_changes => interrupted_changes,
         9 => stale_leaders,
         19 if stage == Stage::KeyValue => stale_leaders,
@@ -110,6 +113,30 @@ fn rival_candidates(draft: &mut Draft) {
     draft.throughout(50, FaultKind::Duplicates);
     draft.throughout(50, FaultKind::OldMessages);
     draft.requests(2);
+}
+
+/// A candidate still waits for its votes when its rival has won, and the voters have moved on.
+fn late_candidate(draft: &mut Draft) {
+    draft.plan.nodes = 3;
+    let late =
+        draft.fault(0, 800..=800, Aim::Campaigns, FaultKind::Isolate { with_minority: false });
+    draft.after(late, 0, 800..=800, FaultKind::StallTimers);
+    draft.after(late, 750, 0..=0, FaultKind::Replay);
+    // Without disks, the rival is only cut off.
+    if draft.fault(0, 1..=20, Aim::Wins, CRASH_NOW).is_none() {
+        draft.fault(0, 300..=400, Aim::Wins, FaultKind::DropOutgoing);
+    }
+    let crash = draft.fault(330, 1..=20, Aim::IsBetweenWrites, CRASH_NOW);
+    draft.after(crash, 25, 0..=0, FaultKind::Replay);
+}
+
+/// The only majority is a node with a longer log, and one with a later entry.
+fn conflicting_survivors(draft: &mut Draft) {
+    draft.plan.nodes = 3;
+    draft.plan.loses_leader = true;
+    let depose = FaultKind::Depose { with_minority: false, requests: 4, lingers: 25 };
+    draft.fault(0, 700..=900, Aim::Wins, depose);
+    draft.fault(0, 0..=0, Aim::Wins, FaultKind::Write);
 }
 
 fn bad_network(draft: &mut Draft) {
@@ -256,6 +283,17 @@ fn interrupted_changes(draft: &mut Draft) {
     draft.after(first, 0, 700..=700, FaultKind::PostponeChange);
     draft.add_request(at + 50, RequestKind::Remove { is_leader });
     draft.fault(at, 700..=900, Aim::Wins, depose);
+}
+
+/// A follower misses two changes, and may then have only a node that it has never heard of to vote for.
+fn absent_member(draft: &mut Draft) {
+    draft.plan.nodes = 3;
+    draft.plan.loses_leader = true;
+    draft.request(400);
+    draft.fault(500, 1000..=1000, Aim::Follower, FaultKind::Isolate { with_minority: false });
+    draft.add_request(550, RequestKind::Add);
+    draft.add_request(750, RequestKind::Remove { is_leader: true });
+    draft.request(1200);
 }
 
 /// A leader gets two changes at once. It and the new node are a majority only after both.

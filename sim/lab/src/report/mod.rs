@@ -7,7 +7,8 @@ mod story;
 use quorate_timeline::{Log, table};
 
 pub(crate) use self::page::page;
-use crate::checks::{Description, Property};
+use crate::checks::{Description, Property, Violation};
+use crate::protocol::Millis;
 use crate::run::{Finding, Outcome};
 
 /// Returns the summary, without its first and last lines.
@@ -30,15 +31,20 @@ fn describe(title: &str, finding: &Finding, outcome: &Outcome) -> String {
         Property::Hang | Property::Resources | Property::Protocol
     );
     if is_about_raft && finding.at > 0 {
-        let stuck = finding.violation.stuck;
-        let at = stuck.map_or(finding.at, |stuck| stuck.since);
-        let records =
-            if stuck.is_some() { outcome.trace.position(at + 1) } else { finding.records };
-        let logs = outcome.trace.logs(outcome.machines, records);
-        // A log that lags far behind would be out of view.
-        let shortest = logs.iter().map(Log::last_index).min();
-        let focus = if stuck.is_some() { shortest } else { finding.violation.index };
-        text += &format!("Nodes at {at} ms:\n{}", table(&logs, focus));
+        let Violation { index, stuck, .. } = &finding.violation;
+        let nodes_at = |at: Millis, records: usize| {
+            let logs = outcome.trace.logs(outcome.machines, records);
+            // A log that lags far behind would be out of view.
+            let shortest = logs.iter().map(Log::last_index).min();
+            format!(
+                "Nodes at {at} ms:\n{}",
+                table(&logs, if stuck.is_some() { shortest } else { *index })
+            )
+        };
+        if let Some(stuck) = stuck {
+            text += &nodes_at(stuck.since, outcome.trace.position(stuck.since + 1));
+        }
+        text += &nodes_at(finding.at, finding.records);
     }
     text
 }

@@ -86,8 +86,8 @@ pub(crate) fn page(plan: &Plan, outcome: &Outcome, replay: &str) -> String {
 fn subjects(outcome: &Outcome, failure: &Finding) -> Vec<Subject> {
     let entry = failure.violation.index.map(|index| Subject::Entry { index, term: None });
     let last_records = outcome.trace.records.iter().rev().take_while(|(at, _)| *at == failure.at);
-    if let Some(stuck) = failure.violation.stuck {
-        return stuck.node.map(|node| Subject::Member(index(node))).into_iter().collect();
+    if let Some(stuck) = &failure.violation.stuck {
+        return stuck.nodes.iter().map(|node| Subject::Member(index(*node))).collect();
     }
     let mut nodes = last_records.filter_map(|(_, record)| {
         if let Record::Input(node, _) | Record::Resumed(node, _) = record {
@@ -102,7 +102,7 @@ fn subjects(outcome: &Outcome, failure: &Finding) -> Vec<Subject> {
 fn verdict(failure: &Finding, subjects: &[Subject]) -> Value {
     let description = failure.violation.property.describe();
     let name = format!("{} ({})", description.name, description.source);
-    let at = failure.violation.stuck.map_or(failure.at, |stuck| stuck.since);
+    let at = failure.violation.stuck.as_ref().map_or(failure.at, |stuck| stuck.since);
     let time = Some(at * MICROS_PER_MILLI);
     quorate_timeline::verdict(&name, &failure.violation.what, time, subjects)
 }

@@ -22,7 +22,7 @@ fn select(outcome: &Outcome, failure: &Finding) -> Vec<Paragraph> {
     let mut paragraphs = paragraphs(&outcome.trace);
     for finding in failure.cause.as_deref().into_iter().chain([failure]) {
         let end = paragraphs.partition_point(|it| it.position < finding.records);
-        if let Some(stuck) = finding.violation.stuck {
+        if let Some(stuck) = &finding.violation.stuck {
             select_stuck(&mut paragraphs, stuck);
             continue;
         }
@@ -64,11 +64,11 @@ fn select_last(paragraphs: &mut [Paragraph], steps: usize) {
 }
 
 /// Selects what led to the last progress, and the first steps after it. The rest only repeats those.
-fn select_stuck(paragraphs: &mut [Paragraph], stuck: Stuck) {
+fn select_stuck(paragraphs: &mut [Paragraph], stuck: &Stuck) {
     let (before, after) =
         paragraphs.split_at_mut(paragraphs.partition_point(|it| it.at <= stuck.since));
     select_last(before, 0);
-    let is_relevant = |it: &&mut Paragraph| stuck.node.is_none_or(|node| it.nodes.contains(&node));
+    let is_relevant = |it: &&mut Paragraph| it.nodes.iter().any(|node| stuck.nodes.contains(node));
     for paragraph in after.iter_mut().filter(is_relevant).take(STUCK_STEPS) {
         paragraph.importance = Importance::Always;
     }
@@ -82,10 +82,11 @@ pub(super) fn records(outcome: &Outcome, failure: &Finding) -> BTreeSet<usize> {
 }
 
 pub(crate) fn tell(outcome: &Outcome, failure: &Finding) -> String {
-    let (mut text, mut omitted, mut stuck) = (String::new(), 0, failure.violation.stuck);
+    let (mut text, mut omitted, mut stuck) = (String::new(), 0, failure.violation.stuck.as_ref());
     for Paragraph { at, lines, importance, .. } in select(outcome, failure) {
-        if let Some(Stuck { since, node }) = stuck.take_if(|stuck| at > stuck.since) {
-            let subject = node.map_or("the cluster".to_owned(), |node| format!("n{node}"));
+        if let Some(Stuck { since, nodes }) = stuck.take_if(|stuck| at > stuck.since) {
+            let subject =
+                if let [node] = nodes[..] { format!("n{node}") } else { "the cluster".to_owned() };
             text += &format!("{since:>7}  !! {subject} is stuck from here on\n");
         }
         omitted += usize::from(importance == Importance::Change);

@@ -23,7 +23,7 @@ use crate::protocol::{
 };
 use crate::trace::{Record, Trace};
 
-/// How often a write on a stalled disk is tried again.
+/// How often a stalled write or timer is tried again.
 const STALL_INTERVAL: Millis = 5;
 
 pub(crate) struct Cluster<'a> {
@@ -86,6 +86,11 @@ impl<'a> Cluster<'a> {
             Event::Crash { node, down } => {
                 self.kill(node);
                 self.queue.push(self.trace.now + down, Event::Start(node));
+            }
+            Event::Timer(node, name) if self.faults.has_at(FaultKind::StallTimers, node) => {
+                let later = self.trace.now + STALL_INTERVAL;
+                let ticket = self.queue.push(later, Event::Timer(node, name.clone()));
+                self.host(node).timers.insert(name, ticket);
             }
             Event::Timer(node, name) => {
                 self.host(node).timers.remove(&name);

@@ -241,6 +241,10 @@ impl Faults {
                 nodes.push(node);
                 format!("stall the disk of n{node}")
             }
+            FaultKind::StallTimers => {
+                nodes.push(node);
+                format!("delay the timers of n{node}")
+            }
             FaultKind::Crash { after, confirms } => {
                 crash(node, after, confirms);
                 format!("crash n{node}")
@@ -318,6 +322,7 @@ impl Faults {
             FaultKind::HoldAll => Some(Partition::Around(vec![node])),
             FaultKind::Pause
             | FaultKind::StallDisk
+            | FaultKind::StallTimers
             | FaultKind::Crash { .. }
             | FaultKind::CrashAll
             | FaultKind::Loss { .. }

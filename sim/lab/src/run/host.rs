@@ -60,6 +60,12 @@ impl Host {
         self.is_up() && self.report.is_leader()
     }
 
+    /// Returns its latest report, even if that waits for a blocking write. An earlier write of the
+    /// step may already have stored what it shows.
+    fn memory(&self) -> &Report {
+        self.blocked.as_ref().map_or(&self.report, |step| &step.outputs.report)
+    }
+
     /// Adds an input to the inbox. A process that resumes reads its clients' requests first, while it
     /// still believes what it did before its pause.
     pub(crate) fn receive(&mut self, input: Input, is_paused: bool) {
@@ -86,6 +92,7 @@ impl Host {
         self.process.take()?;
         std::mem::take(&mut self.timers).into_values().for_each(|timer| queue.cancel(timer));
         self.inbox.clear();
+        self.report = self.memory().clone();
         self.blocked = None;
         self.peers.clear();
         Some(self.disk.crash())
@@ -150,7 +157,7 @@ pub(crate) fn object(values: &BTreeMap<String, Json>) -> Json {
 
 /// Returns the reports of the nodes that are in service, even if they are down.
 pub(crate) fn reports(hosts: &[Host]) -> Vec<(NodeId, &Report)> {
-    hosts.iter().filter(|host| !host.is_retired).map(|host| (host.id, &host.report)).collect()
+    hosts.iter().filter(|host| !host.is_retired).map(|host| (host.id, host.memory())).collect()
 }
 
 /// Returns the nodes that are up and satisfy `filter`.

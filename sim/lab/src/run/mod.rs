@@ -318,20 +318,18 @@ impl Run<'_> {
             }
             cluster.start(*node)?;
         }
-        let (rng, plan) = (KeyedRng::new(cluster.plan.seed).named("majority"), cluster.plan);
         if cluster.clients.leaving().is_some() {
             let text = "all nodes are now connected, and the operator waits for its removal";
             cluster.trace.push(Record::Lab(text.to_owned()));
             self.phase = Phase::Removal { since: now };
-        } else if plan.is_calm || plan.stage == Stage::Membership || rng.happens(50) {
-            self.connect_everyone(now);
-        } else {
-            let minority = rng.sample(nodes.clone(), (nodes.len() - 1) / 2);
+        } else if let Some(minority) = choose_minority(cluster, &nodes) {
             nodes.retain(|node| !minority.contains(node));
             let text = format!("{} are now connected, and must make progress", names(&nodes));
             cluster.trace.push(Record::Lab(text));
             cluster.faults.replace(Some(Partition::Around(minority)), &mut cluster.trace);
             self.phase = Phase::Progress { since: now, nodes, goal: Goal::Serve };
+        } else {
+            self.connect_everyone(now);
         }
         Ok(())
     }
@@ -371,5 +369,25 @@ impl Run<'_> {
             Goal::CatchUpQuietly | Goal::CatchUp(_) => return Err(Stop::Passed),
         }
         Ok(())
+    }
+}
+
+/// Returns the nodes that the first check of progress must do without, if there is such a check.
+fn choose_minority(cluster: &Cluster<'_>, nodes: &[NodeId]) -> Option<Vec<NodeId>> {
+    let Cluster { plan, hosts, clients, checkers: Checkers { logs, .. }, .. } = cluster;
+    let leader = host::latest_leader(hosts).filter(|_| plan.loses_leader);
+    if plan.stage == Stage::Membership {
+        // A node that has applied every change knows the configuration, in any kind of Raft.
+        let is_informed =
+            |node: &NodeId| Some(*node) != leader && logs.applied(*node) == logs.commit_index();
+        let can_elect =
+            nodes.len() >= 3 && clients.joining().is_none() && nodes.iter().any(is_informed);
+        return if can_elect { Some(vec![leader?]) } else { None };
+    }
+    let rng = KeyedRng::new(plan.seed).named("majority");
+    match leader {
+        Some(leader) => Some(vec![leader]),
+        None if plan.is_calm || rng.happens(50) => None,
+        None => Some(rng.sample(nodes.to_vec(), (nodes.len() - 1) / 2)),
     }
 }

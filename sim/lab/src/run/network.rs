@@ -152,7 +152,10 @@ impl Network {
         let history = self.history.get(&node).into_iter().flatten();
         let old = history.filter(|(role, it)| *role == report.role && it.stamp.term <= report.term);
         let mut messages = Vec::from_iter(old.rev().take(REPLAYED).map(|(_, it)| it.clone()));
-        messages.reverse();
+        // A candidate gets the latest first, because an earlier one may be from a leader of its term.
+        if report.role != Role::Candidate {
+            messages.reverse();
+        }
         messages
     }
 

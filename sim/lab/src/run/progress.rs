@@ -58,7 +58,13 @@ impl Progress<'_> {
     fn check_leader(&self) -> Result<&Host, Violation> {
         let leaders = self.hosts().filter(|host| host.leads());
         let Some(leader) = leaders.max_by_key(|host| host.report.term) else {
-            return Err(self.stuck(Property::Progress, None, "there is no leader"));
+            let idle =
+                Vec::from_iter(self.hosts().filter(|it| it.timers.is_empty()).map(|it| it.id));
+            let mut what = "there is no leader".to_owned();
+            if !idle.is_empty() {
+                what += &format!(", and no timer is pending at {}", names(&idle));
+            }
+            return Err(self.stuck(Property::Progress, None, &what));
         };
         let term = leader.report.term;
         let Some(Host { id, report, .. }) = self.members().find(|it| it.report.term != term) else {
@@ -93,7 +99,7 @@ impl Progress<'_> {
             "n{id} has applied only {} of the {commit} entries {entries}",
             logs.applied(*id)
         );
-        let stuck = Stuck { since: self.since.max(logs.applied_at(*id)), node: Some(*id) };
+        let stuck = Stuck { since: self.since.max(logs.applied_at(*id)), nodes: vec![*id] };
         Err(Violation { stuck: Some(stuck), ..self.stuck(Property::Progress, None, &what) })
     }
 
@@ -119,6 +125,8 @@ impl Progress<'_> {
         let (nodes, seconds) = (names(self.nodes), PROGRESS_TIMEOUT / 1000);
         let what =
             format!("{nodes} have been connected without loss for {seconds} s, but {missing}");
-        Violation { stuck: Some(Stuck { since: self.since, node }), ..property.violation(what) }
+        let nodes = node.map_or_else(|| self.nodes.to_vec(), |node| vec![node]);
+        let stuck = Stuck { since: self.since, nodes };
+        Violation { stuck: Some(stuck), ..property.violation(what) }
     }
 }

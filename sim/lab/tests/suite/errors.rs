@@ -94,7 +94,11 @@ fn a_run_that_takes_too_long() {
 #[cfg(target_os = "linux")]
 fn a_node_that_uses_too_much_memory() {
     let student = Student::empty();
-    student.write("node", "read -r line; text=$(printf %030000000d 0); read -r line");
+    let step = r#"echo '{"type":"timer","name":"a","min":5000}'; echo '{"type":"done"}'"#;
+    student.write(
+        "node",
+        &format!("text=$(printf %030000000d 0); while read -r line; do {step}; done"),
+    );
     let output = student.shell("quorate-lab --stage 1 --seed 1 --memory-limit 20 -- sh node");
-    output.expect(1, &["n1 uses more than 20 MiB of memory"]);
+    output.expect(1, &["uses more than 20 MiB of memory"]);
 }

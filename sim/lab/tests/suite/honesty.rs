@@ -82,5 +82,6 @@ fn a_nondeterministic_program_gets_no_grade_unless_that_is_allowed() {
         Student::new(&edit(&random, "*ELECTION_TIMEOUT)", "random.randint(*ELECTION_TIMEOUT))"));
     let grade = student.grade_json("--stage 1 --seeds 1..3", 1);
     assert_eq!(grade["stages"][0]["failures"][0]["property"], "Determinism");
+    assert_eq!(grade["stages"][0]["seeds_passed"], 0);
     student.grade_json("--stage 1 --seeds 1..3 --allow-nondeterminism", 0);
 }

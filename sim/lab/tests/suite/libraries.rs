@@ -17,6 +17,8 @@ fn a_blocking_write_holds_back_later_messages_but_not_earlier_ones() {
     let options = "--stage 3 --seeds 7..9 --no-shrink";
     let student = Student::new(&synchronous());
     student.grade(&format!("{options} --blocking-writes")).expect(0, &["passed"]);
+    // A follower acknowledges entries between their write and that of a snapshot.
+    student.grade("--stage 4 --seeds 16..20 --blocking-writes").expect(0, &["passed"]);
     student.grade(options).expect(1, &["Stored Before Responding"]);
 
     let early = "self.send(sender, 'appended', ok=True, index=previous + len(entries))\n        self.merge(";

@@ -54,11 +54,14 @@ impl Mistake {
     }
 }
 
-/// Searches the default seeds for the mistakes whose name contains `filter`.
+/// Searches the default seeds for the mistakes whose name contains `filter`, and whose seed is outdated.
 fn record(filter: &str) {
     let mut catalog = CATALOG.to_owned();
     let mut missed = Vec::new();
     for mistake in Mistake::all().filter(|it| it.name.contains(filter)) {
+        if mistake.find(&mistake.options()).as_deref() == Some(mistake.field("finds")) {
+            continue;
+        }
         match mistake.find(&format!("--stage {}", mistake.field("stage"))) {
             Some(found) => {
                 let old = format!("\nfinds {}\n", mistake.field("finds"));
