@@ -176,7 +176,7 @@ fn a_full_history_of_failures_forgets_those_that_have_expired() {
         assert_eq!(queue.begin(), Some(Attempt(attempt)));
         queue.finish(Attempt(attempt), false);
     };
-    (1..=8192).for_each(|n| fail(&mut queue, n, Source(n.into())));
+    (1..=8192).for_each(|n| fail(&mut queue, n, Source(n)));
     queue.tick(Ticks::from_millis(700_000));
     fail(&mut queue, 9000, B);
     arrive(&mut queue, &[(9001, B, "root")]);
