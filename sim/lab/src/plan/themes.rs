@@ -27,7 +27,6 @@ pub(super) fn select(stage: Stage, seed: u64) -> fn(&mut Draft) {
         16 => held_links,
         7 if has_disks => power_cuts,
         17 if has_disks => stalled_disks,
-        0 if has_changes => absent_member,
         0 if has_disks => torn_writes,
         8 => laggard,
         17 | 18 => returning_leader,
@@ -283,17 +282,6 @@ fn interrupted_changes(draft: &mut Draft) {
     draft.after(first, 0, 700..=700, FaultKind::PostponeChange);
     draft.add_request(at + 50, RequestKind::Remove { is_leader });
     draft.fault(at, 700..=900, Aim::Wins, depose);
-}
-
-/// A follower misses two changes, and may then have only a node that it has never heard of to vote for.
-fn absent_member(draft: &mut Draft) {
-    draft.plan.nodes = 3;
-    draft.plan.loses_leader = true;
-    draft.request(400);
-    draft.fault(500, 1000..=1000, Aim::Follower, FaultKind::Isolate { with_minority: false });
-    draft.add_request(550, RequestKind::Add);
-    draft.add_request(750, RequestKind::Remove { is_leader: true });
-    draft.request(1200);
 }
 
 /// A leader gets two changes at once. It and the new node are a majority only after both.

@@ -374,20 +374,14 @@ impl Run<'_> {
 
 /// Returns the nodes that the first check of progress must do without, if there is such a check.
 fn choose_minority(cluster: &Cluster<'_>, nodes: &[NodeId]) -> Option<Vec<NodeId>> {
-    let Cluster { plan, hosts, clients, checkers: Checkers { logs, .. }, .. } = cluster;
-    let leader = host::latest_leader(hosts).filter(|_| plan.loses_leader);
-    if plan.stage == Stage::Membership {
-        // A node that has applied every change knows the configuration, in any kind of Raft.
-        let is_informed =
-            |node: &NodeId| Some(*node) != leader && logs.applied(*node) == logs.commit_index();
-        let can_elect =
-            nodes.len() >= 3 && clients.joining().is_none() && nodes.iter().any(is_informed);
-        return if can_elect { Some(vec![leader?]) } else { None };
+    let (plan, rng) = (cluster.plan, KeyedRng::new(cluster.plan.seed).named("majority"));
+    // With outdated configurations, a correct Raft may need more than a majority of the latest one.
+    if plan.is_calm || plan.stage == Stage::Membership {
+        return None;
     }
-    let rng = KeyedRng::new(plan.seed).named("majority");
-    match leader {
-        Some(leader) => Some(vec![leader]),
-        None if plan.is_calm || rng.happens(50) => None,
-        None => Some(rng.sample(nodes.to_vec(), (nodes.len() - 1) / 2)),
+    match host::latest_leader(&cluster.hosts) {
+        Some(leader) if plan.loses_leader => Some(vec![leader]),
+        Some(_) | None if rng.happens(50) => None,
+        Some(_) | None => Some(rng.sample(nodes.to_vec(), (nodes.len() - 1) / 2)),
     }
 }
