@@ -165,7 +165,8 @@ pub(crate) fn running(hosts: &[Host], filter: impl Fn(&Host) -> bool) -> Vec<Nod
     hosts.iter().filter(|host| host.is_up() && filter(host)).map(|host| host.id).collect()
 }
 
-/// Returns the leader of the latest term that has one.
-pub(crate) fn latest_leader(hosts: &[Host]) -> Option<NodeId> {
-    hosts.iter().filter(|host| host.leads()).max_by_key(|host| host.report.term).map(|host| host.id)
+/// Returns the leader of the latest term that has one among these nodes.
+pub(crate) fn latest_leader<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> Option<NodeId> {
+    let leaders = hosts.into_iter().filter(|host| host.leads());
+    leaders.max_by_key(|host| host.report.term).map(|host| host.id)
 }

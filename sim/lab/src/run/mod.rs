@@ -262,12 +262,12 @@ impl Run<'_> {
             Phase::Damage { .. } => {}
         }
         let Cluster { hosts, clients, trace, .. } = &mut self.cluster;
-        let leaders = hosts.iter().filter(|host| host.leads() && reachable.contains(&host.id));
+        let reachable = hosts.iter().filter(|host| reachable.contains(&host.id));
         if !is_quiet
             && now.is_multiple_of(PROBE_INTERVAL)
-            && let Some(leader) = leaders.max_by_key(|host| host.report.term)
+            && let Some(leader) = host::latest_leader(reachable)
         {
-            clients.write_once(leader.id, trace);
+            clients.write_once(leader, trace);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Decides whether nodes that are connected without loss have made the progress that they must.
 
 use super::cluster::Cluster;
-use super::host::Host;
+use super::host::{self, Host};
 use crate::checks::{Check, Property, Stuck, Violation};
 use crate::protocol::{LOG_LIMIT, Millis, NodeId, names};
 use crate::stage::Stage;
@@ -56,8 +56,7 @@ impl Progress<'_> {
     }
 
     fn check_leader(&self) -> Result<&Host, Violation> {
-        let leaders = self.hosts().filter(|host| host.leads());
-        let Some(leader) = leaders.max_by_key(|host| host.report.term) else {
+        let Some(leader) = host::latest_leader(self.hosts()) else {
             let idle =
                 Vec::from_iter(self.hosts().filter(|it| it.timers.is_empty()).map(|it| it.id));
             let mut what = "there is no leader".to_owned();
@@ -66,6 +65,7 @@ impl Progress<'_> {
             }
             return Err(self.stuck(Property::Progress, None, &what));
         };
+        let leader = &self.cluster.hosts[usize::from(leader) - 1];
         let term = leader.report.term;
         let Some(Host { id, report, .. }) = self.members().find(|it| it.report.term != term) else {
             return Ok(leader);
