@@ -26,6 +26,8 @@ pub(crate) struct Evidence {
     /// When each node first had an entry, by the entry's index and term.
     entries: BTreeMap<(u64, u64), Holders>,
     has_had_leader: bool,
+    /// The end of the snapshot that a program begins with, which it can have without a disk.
+    initial_snapshot: u64,
 }
 
 type Holders = [Option<Moment>; MAX_NODES as usize];
@@ -49,7 +51,7 @@ struct History {
 impl Evidence {
     pub(crate) fn new(stage: Stage) -> Self {
         let (nodes, terms, entries) = Default::default();
-        Self { stage, clock: 0, nodes, terms, entries, has_had_leader: false }
+        Self { stage, clock: 0, nodes, terms, entries, has_had_leader: false, initial_snapshot: 0 }
     }
 
     pub(crate) fn on_step(&mut self, step: &Step<'_>, message: Option<&Message>) {
@@ -110,8 +112,10 @@ impl Evidence {
         let known = stamps.map(|stamp| stamp.applied).max().unwrap_or(0);
         let has_written = history.stamp.write > 0;
         self.learn(node, index);
-        // The initial members may all begin with the same entries.
-        if index == 0 || !self.has_had_leader {
+        if !self.has_had_leader {
+            self.initial_snapshot = self.initial_snapshot.max(index);
+        }
+        if index <= self.initial_snapshot {
             Ok(())
         } else if step.is_start && !has_written {
             let what = format!("n{node} starts with a snapshot, but has never stored anything");

@@ -85,3 +85,13 @@ fn a_nondeterministic_program_gets_no_grade_unless_that_is_allowed() {
     assert_eq!(grade["stages"][0]["seeds_passed"], 0);
     student.grade_json("--stage 1 --seeds 1..3 --allow-nondeterminism", 0);
 }
+
+/// A library may load the initial members as a snapshot, also in a node that joins later.
+#[test]
+fn a_built_in_snapshot_needs_no_write() {
+    if !has_python() {
+        return;
+    }
+    let raft = edit(SOLUTION, r#"{"index": 0, "term": 0, "#, r#"{"index": 1, "term": 0, "#);
+    Student::new(&raft).grade("--stage 6 --seeds 1..4").expect(0, &["passed"]);
+}
