@@ -2,6 +2,7 @@
 
 use quorate_fuzz::fuzz::Fuzz;
 
+use super::host::{is_host, is_huffman_host};
 use super::{AuthorityFilter, MAX_BLOCK_BYTES, PREFACE, Stage};
 
 /// The header block of `etcdctl --endpoints http://127.0.0.1:31001 endpoint status`.
@@ -13,7 +14,6 @@ const HOST: &str = "8386459060a924882d9dcb6571af9b8b1b4754c5418b089d5c0b8170dc64
     263d4c4d65647a8b9acac8b4c7602bb2caecff40027465864d833505b11f40899acac8b24d494f6a7f860befbcf05f\
     b7408d25062d495875996ee5b1063d5f03332e34";
 const VALUE: &str = "41909d29aee30c044eae05c0b86e3210003f";
-const BLANKED: &str = "411078787878787878787878787878787878";
 
 fn bytes(hex: &str) -> Vec<u8> {
     let digit = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
@@ -35,10 +35,19 @@ fn connection(block: &str, flags: u8) -> Vec<u8> {
 /// Filters a complete stream in chunks of `size` bytes.
 fn filtered(stream: &[u8], size: usize) -> Vec<u8> {
     let mut filter = AuthorityFilter::default();
-    stream.chunks(size).for_each(|piece| filter.push(piece));
-    filter.push(&[]);
+    let mut passed = Vec::new();
+    for piece in stream.chunks(size).chain([&[][..]]) {
+        passed.extend_from_slice(&piece[..filter.push(piece)]);
+        passed.append(&mut filter.ready);
+    }
     assert!(filter.stage == Stage::Passthrough && filter.held.is_empty());
-    filter.ready
+    passed
+}
+
+/// Returns the bytes of a connection with these header blocks.
+fn requests(blocks: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let frames = blocks.iter().flat_map(|block| frame(1, 4, block.as_ref()));
+    PREFACE.iter().copied().chain(frames).collect()
 }
 
 /// `#initially=[127.0.0.1:2379]`, the authority of the Go client 3.5.0.
@@ -46,13 +55,9 @@ const INITIALLY: &str = "4196ffa35464987451ea0ffd844eae05c0b86e09975fffe7";
 
 /// A client resends the value after it is evicted from the HPACK table.
 #[test]
-fn invalid_authority_is_blanked_in_every_request() {
-    let initially = URL.replace(VALUE, INITIALLY);
-    let blanked = format!("4116{}", "78".repeat(22));
-    for (block, expected) in
-        [(URL, URL.replace(VALUE, BLANKED)), (&initially, initially.replace(INITIALLY, &blanked))]
-    {
-        let (stream, expected) = (connection(block, 4), connection(&expected, 4));
+fn an_invalid_authority_is_removed_from_every_request() {
+    for block in [URL, &URL.replace(VALUE, INITIALLY)] {
+        let (stream, expected) = (connection(block, 4), connection(&URL.replace(VALUE, ""), 4));
         assert_ne!(stream, expected);
         for size in 1..=stream.len() {
             assert_eq!(filtered(&stream, size), expected, "in pieces of {size}");
@@ -62,28 +67,44 @@ fn invalid_authority_is_blanked_in_every_request() {
 
 #[test]
 fn recognizes_valid_hosts() {
-    let coded = |hex| crate::is_huffman_host(&bytes(hex));
+    let coded = |hex| is_huffman_host(&bytes(hex));
     // 127.0.0.1:31001, etcd.example.com:2379
     assert!(coded("089d5c0b8170dc6420007f") && coded("2a4922e5f23a6ba0ab90f4dc132ebf"));
     // `http://127.0.0.1:31001`, and `INITIALLY`
     assert!(!coded("9d29aee30c044eae05c0b86e3210003f"));
     assert!(!coded("ffa35464987451ea0ffd844eae05c0b86e09975fffe7"));
-    let plain = |text: &str| crate::is_host(text.as_bytes());
+    // `aaaaa#`, whose last code begins with the seven ones at the end of a byte.
+    assert!(!coded("18c631ffd7") && !coded(""));
+    let plain = |text: &str| is_host(text.as_bytes());
     assert!(plain("etcd-0.Example_com:2379") && plain("localhost"));
     assert!(!plain("[::1]:2379") && !plain("a:b:c") && !plain("#initially=[a:2379]"));
 }
 
-/// A client with many endpoints has an authority whose length takes two bytes.
+/// Each case has the header blocks that a client sends, and those that the server must get.
 #[test]
-fn a_long_authority_is_blanked_too() {
-    let length = 300_usize;
-    let block = |first: u8, fill: u8| {
-        let mut block = vec![0x41, first | 0x7f, (length - 127) as u8 | 0x80, 1];
-        block.extend(vec![fill; length]);
-        [PREFACE, &frame(1, 4, &block)].concat()
-    };
-    for (coded, fill) in [(0, b'#'), (0x80, 0xff)] {
-        assert_eq!(filtered(&block(coded, fill), 50), block(0, b'x'));
+fn every_form_of_an_invalid_authority_is_removed() {
+    // `a:1` is valid, and `a/1` is not. The index of the newest entry is 0x3e.
+    let long = format!("417fad01{}", "23".repeat(300));
+    let cases: [(&str, &[&str], &[&str]); 10] = [
+        ("empty", &["834100", "83be"], &["83", "83"]),
+        ("the static entry", &["8381"], &["83"]),
+        ("not inserted", &["0103612f31", "1103612f31be"], &["", "be"]),
+        ("a length of two bytes", &[&long], &[""]),
+        ("a literal name", &["400a3a617574686f7269747903612f31"], &[""]),
+        ("a coded name", &["4088b83b5339ec327d7f03612f31"], &[""]),
+        ("after a host", &["4103613a31", "4103612f31", "bf"], &["4103613a31", "", "be"]),
+        ("the name of a removed entry", &["4103612f31", "7e03612f32"], &["", ""]),
+        ("a host with that name", &["4103612f31", "7e03613a31", "be"], &["", "4103613a31", "be"]),
+        (
+            "older entries and their names",
+            &["4401624103612f31440163", "3f1fbebfc0", "7f0101640f320165"],
+            &["440162440163", "3f1fbebf", "7f0001640f310165"],
+        ),
+    ];
+    for (name, sent, expected) in cases {
+        let [sent, expected] =
+            [sent, expected].map(|it| requests(&Vec::from_iter(it.iter().map(|hex| bytes(hex)))));
+        assert_eq!([filtered(&sent, 3), filtered(&sent, 1024)], [&*expected; 2], "{name}");
     }
 }
 
@@ -110,36 +131,17 @@ fn other_input_passes_unchanged() {
     }
 }
 
-/// A corrupt block keeps its length, and causes no panic.
 #[test]
-fn a_broken_block_is_left_to_the_library() {
+fn a_broken_block_causes_no_panic_and_does_not_grow() {
     let block = bytes(URL);
     for at in 0..block.len() {
         for value in 0..=u8::MAX {
             let mut broken = block.clone();
             broken[at] = value;
-            let stream = [PREFACE, &frame(1, 4, &broken)].concat();
-            assert_eq!(filtered(&stream, 1024).len(), stream.len());
+            let stream = requests(&[&broken, &block[..at]]);
+            assert!(filtered(&stream, 1024).len() <= stream.len());
         }
-        let cut = [PREFACE, &frame(1, 4, &block[..at])].concat();
-        assert_eq!(filtered(&cut, 1024).len(), cut.len());
     }
-}
-
-#[test]
-fn a_url_without_huffmans_code_is_blanked_too() {
-    let plain = [&[0x41, 15][..], b"http://10.0.0.1"].concat();
-    let blanked = [&[0x41, 15][..], b"xxxxxxxxxxxxxxx"].concat();
-    let [stream, expected] = [plain, blanked].map(|block| [PREFACE, &frame(1, 4, &block)].concat());
-    assert_eq!(filtered(&stream, 3), expected);
-}
-
-#[test]
-fn an_authority_with_a_literal_name_is_blanked_too() {
-    let stream = |value: &[u8]| {
-        [PREFACE, &frame(1, 4, &[b"\x40\x01a\x01/\x40\x0a:authority\x07", value].concat())].concat()
-    };
-    assert_eq!(filtered(&stream(b"a:1,b:2"), 3), stream(b"xxxxxxx"));
 }
 
 /// Splits a block into frames of `size` bytes. The first has padding and a priority.
@@ -152,16 +154,17 @@ fn in_frames(block: &[u8], size: usize) -> Vec<u8> {
 }
 
 #[test]
-fn the_authority_is_blanked_wherever_its_block_is_split() {
-    let (block, blanked) = (bytes(URL), bytes(&URL.replace(VALUE, BLANKED)));
+fn the_authority_is_removed_wherever_its_block_is_split() {
+    let (block, rest) = (bytes(URL), bytes(&URL.replace(VALUE, "")));
     for size in 1..=block.len() {
-        assert_eq!(filtered(&in_frames(&block, size), 5), in_frames(&blanked, size), "{size}");
+        assert_eq!(filtered(&in_frames(&block, size), 5), requests(&[&rest]), "{size}");
     }
-    // A token of 255 KiB follows, in frames of the usual size.
-    let token = [&b"\0\x05token\x7f\x81\xf7\x0f"[..], &vec![b'a'; 255 << 10]].concat();
-    let [stream, expected] =
-        [block, blanked].map(|it| in_frames(&[it, token.clone()].concat(), 1 << 14));
-    assert!(filtered(&stream, 8192) == expected);
+    // A token of 20 KiB follows, so the result needs two frames.
+    let token = [&b"\0\x05token\x7f\x81\x9f\x01"[..], &vec![b'a'; 20 << 10]].concat();
+    let (block, rest) = ([block, token.clone()].concat(), [rest, token].concat());
+    let (first, second) = rest.split_at(1 << 14);
+    let expected = [PREFACE, &frame(1, 0, first), &frame(9, 4, second)].concat();
+    assert!(filtered(&in_frames(&block, 1000), 8192) == expected);
 }
 
 #[test]
@@ -170,18 +173,17 @@ fn fuzz_authority() {
     let seeds = [URL, HOST, &initially].map(|it| [connection(it, 4), in_frames(&bytes(it), 30)]);
     Fuzz::new("authority").seeds(seeds.concat()).run(|stream| {
         let whole = filtered(stream, stream.len().max(1));
-        assert_eq!(whole.len(), stream.len(), "the length changed");
         assert_eq!(filtered(stream, 7), whole, "the output depends on the chunk size");
-        let is_blanked = |(old, new): (&u8, &u8)| new == old || *new == b'x' || *new == old & 0x7f;
-        assert!(stream.iter().zip(&whole).all(is_blanked), "a byte was changed, but not blanked");
+        assert!(filtered(&whole, 7) == whole, "an invalid authority remains");
     });
 }
 
 #[test]
 fn fuzz_header_block() {
     Fuzz::new("header-block").seeds([URL, HOST].map(bytes)).run(|block| {
-        let stream = [PREFACE, &frame(1, 4, block)].concat();
-        let whole = filtered(&stream, 1024).split_off(stream.len() - block.len());
-        assert_eq!(filtered(&in_frames(block, 11), 1024), in_frames(&whole, 11), "frames matter");
+        let (whole, split) = (requests(&[block]), in_frames(block, 11));
+        let result = filtered(&whole, 1024);
+        let expected = if result == whole { &split } else { &result };
+        assert_eq!(&filtered(&split, 1024), expected, "frames matter");
     });
 }
