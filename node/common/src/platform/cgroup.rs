@@ -6,6 +6,14 @@ use std::path::Path;
 const ROOT: &str = "/sys/fs/cgroup";
 /// cgroup v1 reports the absence of a limit as a number near 2^63.
 const UNLIMITED: u64 = 1 << 60;
+/// The controller, the file and the start of the line that has a limit. The last one includes the
+/// ancestors that a container cannot see.
+const SOURCES: [(&str, &str, &str); 4] = [
+    ("", "memory.max", ""),
+    ("", "memory.high", ""),
+    ("memory", "memory.limit_in_bytes", ""),
+    ("memory", "memory.stat", "hierarchical_memory_limit "),
+];
 
 /// Returns the lowest memory limit of this process's group and its ancestors, in bytes.
 pub fn memory_limit() -> Option<u64> {
@@ -17,9 +25,7 @@ pub fn memory_limit() -> Option<u64> {
 /// root without a cgroup namespace, so directories along that path can be missing.
 fn limit_below(root: &Path, groups: &str) -> Option<u64> {
     let mut limits = Vec::new();
-    for (controller, file) in
-        [("", "memory.max"), ("", "memory.high"), ("memory", "memory.limit_in_bytes")]
-    {
+    for (controller, file, label) in SOURCES {
         let path = groups.lines().find_map(|line| {
             let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
             controllers.split(',').any(|name| name == controller).then_some(path)
@@ -28,7 +34,9 @@ fn limit_below(root: &Path, groups: &str) -> Option<u64> {
         let path = path.filter(|path| !path.contains("..")).unwrap_or_default();
         for group in Path::new(path.trim_start_matches('/')).ancestors() {
             let text = fs::read_to_string(root.join(controller).join(group).join(file));
-            limits.extend(text.ok().and_then(|text| text.trim().parse::<u64>().ok()));
+            let text = text.unwrap_or_default();
+            let value = text.lines().find_map(|line| line.strip_prefix(label));
+            limits.extend(value.and_then(|value| value.trim().parse::<u64>().ok()));
         }
     }
     limits.into_iter().filter(|limit| *limit < UNLIMITED).min()
@@ -48,6 +56,7 @@ mod tests {
             (v2, &[("pod/other/memory.max", "7"), ("pod/app/memory.max", "max")], None),
             (v1, &[("memory/pod/app/memory.limit_in_bytes", "7")], Some(7)),
             (v1, &[("memory/memory.limit_in_bytes", "9223372036854771712")], None),
+            (v1, &[("memory/memory.stat", "rss 1\nhierarchical_memory_limit 7\n")], Some(7)),
             ("", &[], None),
         ] {
             let root = tempfile::tempdir().unwrap();
