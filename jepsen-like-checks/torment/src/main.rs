@@ -35,6 +35,7 @@ mod wire;
 
 use std::cell::Cell;
 use std::fs;
+use std::mem::MaybeUninit;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -115,8 +116,19 @@ async fn interrupted() -> &'static str {
     tokio::select! {
         _ = wait(SignalKind::interrupt()) => "SIGINT",
         _ = wait(SignalKind::terminate()) => "SIGTERM",
-        _ = wait(SignalKind::hangup()) => "SIGHUP",
+        _ = wait(SignalKind::hangup()), if !ignores_hangup() => "SIGHUP",
     }
+}
+
+/// Whether this process runs under `nohup`.
+fn ignores_hangup() -> bool {
+    let mut action = MaybeUninit::<libc::sigaction>::zeroed();
+    // SAFETY: without a new action, the call only fills in the current one. Zeros are valid too.
+    let action = unsafe {
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), action.as_mut_ptr());
+        action.assume_init()
+    };
+    action.sa_sigaction == libc::SIG_IGN
 }
 
 /// Splits a command at spaces, unless all of it is the name of a file.

@@ -15,13 +15,15 @@ use rustix::process::{Pid, Signal, kill_process};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn torment(directory: &Path) -> Child {
+/// Starts `torment` through `launcher`, which is `env` or `nohup`.
+fn torment(launcher: &str, directory: &Path) -> Child {
     let server = directory.join("a server's file");
     let mut script = fs::File::create(&server).unwrap();
     script.write_all(b"#!/bin/sh\nexec sleep 600\n").unwrap();
     script.set_permissions(fs::Permissions::from_mode(0o755)).unwrap();
     drop(script);
-    Command::new(env!("CARGO_BIN_EXE_torment"))
+    Command::new(launcher)
+        .arg(env!("CARGO_BIN_EXE_torment"))
         .arg("--server")
         .arg(&server)
         .arg("--directory")
@@ -67,7 +69,7 @@ fn wait(what: &str, mut condition: impl FnMut() -> bool) {
 
 fn assert_members_exit_on(signal: Signal, code: Option<i32>) {
     let directory = tempfile::tempdir().unwrap();
-    let mut torment = torment(directory.path());
+    let mut torment = torment("env", directory.path());
     let mut members = Vec::new();
     wait("three members", || {
         members = children(torment.id());
@@ -97,6 +99,25 @@ fn members_exit_after_sigint() {
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn members_exit_after_sigterm() {
     assert_members_exit_on(Signal::TERM, Some(2));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn sighup_stays_ignored_under_nohup() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut torment = torment("nohup", directory.path());
+    let path = format!("/proc/{}/status", torment.id());
+    let is_in = |set: &str, signal: Signal| {
+        let status = fs::read_to_string(&path).unwrap();
+        let mask = status.lines().find_map(|line| line.strip_prefix(set)).unwrap();
+        u64::from_str_radix(mask.trim(), 16).unwrap() >> (signal.as_raw() - 1) & 1 == 1
+    };
+    wait("its members", || children(torment.id()).len() == 3);
+    wait("its signal handlers", || is_in("SigCgt:", Signal::TERM));
+    let is_ignored = is_in("SigIgn:", Signal::HUP);
+    kill_process(Pid::from_child(&torment), Signal::TERM).unwrap();
+    torment.wait().unwrap();
+    assert!(is_ignored);
 }
 
 #[test]
