@@ -15,6 +15,7 @@
 
 mod call;
 mod decode;
+mod drained_body;
 mod encode;
 mod frame_limit;
 mod integer;
@@ -28,6 +29,7 @@ pub mod version;
 
 pub use self::{
     call::Call,
+    drained_body::DrainedBody,
     frame_limit::{FrameLimit, FramePermit},
     paths::is_gateway_path,
     requests::{Budget, JsonRequests, max_json_bytes},

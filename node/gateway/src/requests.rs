@@ -19,6 +19,7 @@ use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use quorate_core::api::{Failure, Unavailable};
 use quorate_core::limits::LargeRequests;
+use quorate_core::request::RequestLimits;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -26,12 +27,12 @@ use crate::PREFIX;
 use crate::decode::decode;
 use crate::schema::Method;
 
-/// The JSON bytes allowed per byte of the encoded message.
+/// The JSON bytes allowed per byte of `--max-request-bytes`.
 const JSON_EXPANSION: usize = 4;
 
-/// Returns the JSON size limit for messages of up to `limit` bytes.
-pub const fn max_json_bytes(limit: usize) -> usize {
-    limit.saturating_mul(JSON_EXPANSION)
+/// Returns the JSON size limit for messages of up to `limit` bytes, which includes gRPC's overhead.
+pub fn max_json_bytes(limit: usize) -> usize {
+    limit.saturating_sub(RequestLimits::OVERHEAD).saturating_mul(JSON_EXPANSION).max(limit)
 }
 
 type Message = Option<Result<Bytes, Status>>;

@@ -15,7 +15,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::header::{ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, CONTENT_TYPE};
+use http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, CONTENT_TYPE, WWW_AUTHENTICATE,
+};
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body as HttpBody, Frame};
@@ -30,6 +32,9 @@ use crate::schema::Method;
 
 /// The approximate size of a JSON chunk.
 const CHUNK_BYTES: usize = 64 << 10;
+/// A 401 must name an authentication scheme (RFC 9110, section 15.5.2).
+const CHALLENGE: HeaderValue = HeaderValue::from_static(r#"Bearer realm="etcd""#);
+const CLIENT_CLOSED_REQUEST: u16 = 499;
 
 /// A gRPC response body, transcoded to JSON.
 struct JsonBody {
@@ -111,9 +116,17 @@ pub(crate) fn deadline_exceeded() -> Status {
 
 /// Builds an error response.
 pub(crate) fn failure(status: &Status, is_stream: bool) -> Response<Body> {
-    let error = describe(status);
-    let error = if is_stream { json!({ "error": error }) } else { error };
-    json_response(http_status(status.code()), Body::new(Full::new(Bytes::from(error.to_string()))))
+    let text = if is_stream { error_line(status) } else { describe(status).to_string() };
+    let mut response = json_response(http_status(status.code()), Body::new(Full::from(text)));
+    if response.status() == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(WWW_AUTHENTICATE, CHALLENGE);
+    }
+    response
+}
+
+/// Formats the last line of a stream.
+fn error_line(status: &Status) -> String {
+    format!("{}\n", json!({ "error": describe(status) }))
 }
 
 fn describe(status: &Status) -> Value {
@@ -125,7 +138,7 @@ fn failure_in(headers: &http::HeaderMap) -> Option<Status> {
 }
 
 /// Maps a gRPC code to an HTTP status, as etcd's gateway does.
-const fn http_status(code: Code) -> StatusCode {
+fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
@@ -139,9 +152,8 @@ const fn http_status(code: Code) -> StatusCode {
         Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
         Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
-        Code::Cancelled | Code::Unknown | Code::Internal | Code::DataLoss => {
-            StatusCode::INTERNAL_SERVER_ERROR
-        }
+        Code::Cancelled => StatusCode::from_u16(CLIENT_CLOSED_REQUEST).expect("it is below 1000"),
+        Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 
@@ -152,7 +164,7 @@ impl JsonBody {
         if !self.has_begun || !self.is_stream {
             return Err(status);
         }
-        Ok(Frame::data(format!("{}\n", json!({ "error": describe(&status) })).into()))
+        Ok(Frame::data(error_line(&status).into()))
     }
 }
 
@@ -210,5 +222,22 @@ impl HttpBody for JsonBody {
 
     fn is_end_stream(&self) -> bool {
         self.has_ended && self.first.is_none() && self.encoder.is_idle()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn errors_have_the_status_and_the_framing_of_etcds_gateway() {
+        let canceled = failure(&Status::cancelled("stop"), true);
+        assert_eq!(canceled.status(), 499);
+        let line = canceled.into_body().collect().await.unwrap().to_bytes();
+        assert_eq!(line, "{\"error\":{\"code\":1,\"message\":\"stop\"}}\n");
+        for is_stream in [false, true] {
+            let rejected = failure(&Status::unauthenticated("expired"), is_stream);
+            assert_eq!(rejected.headers()[WWW_AUTHENTICATE], CHALLENGE);
+        }
     }
 }

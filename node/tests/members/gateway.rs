@@ -1,6 +1,6 @@
 //! The JSON gateway, as `curl` and browsers use it.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 use crate::common::etcd::can_run;
 use crate::common::secured::Secured;
 use crate::common::{SOON, Server, run_to_exit, wait};
+use crate::membership::ctl;
 
 /// Examples from etcd's manuals, each with a part of the documented response.
 const MANUAL: [(&str, &str); 15] = [
@@ -142,9 +143,98 @@ fn large_response_is_complete_and_oversized_request_is_rejected() {
     let (status, text) = put(200_000);
     assert_eq!((status, text.contains("etcdserver: request is too large")), (400, true), "{text}");
     let (status, text) = put(1_000_000);
-    assert_eq!((status, text.contains("message larger than max")), (429, true), "{text}");
-    let (status, text) = put(4_000_000);
     assert_eq!((status, text.contains("text larger than max")), (429, true), "{text}");
+}
+
+/// An HTTP/1 connection that a test writes to in pieces.
+struct Connection(BufReader<TcpStream>);
+
+impl Connection {
+    fn open(server: &Server) -> Self {
+        let stream = TcpStream::connect(server.client_url.trim_start_matches("http://")).unwrap();
+        stream.set_read_timeout(Some(SOON)).unwrap();
+        Self(BufReader::new(stream))
+    }
+
+    fn send(&mut self, text: &str) {
+        self.0.get_mut().write_all(text.as_bytes()).unwrap();
+    }
+
+    fn post(&mut self, path: &str, headers: &str, body: &str) {
+        self.send(&format!("POST {path} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n\r\n{body}"));
+    }
+
+    /// Reads a response, and returns its head.
+    fn response(&mut self) -> String {
+        let lines = (&mut self.0).lines().map(Result::unwrap);
+        let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+        let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: "));
+        self.0.read_exact(&mut vec![0; length.map_or(0, |it| it.parse().unwrap())]).unwrap();
+        head.join("\n")
+    }
+
+    fn expect(&mut self, status: u16) {
+        let head = self.response();
+        assert!(head.starts_with(&format!("HTTP/1.1 {status}")), "not {status}: {head}");
+    }
+}
+
+const PUT: &str = r#"{"key":"YQ=="}"#;
+
+#[test]
+fn a_connection_survives_a_body_that_ends_after_the_response() {
+    let mut server = Server::single();
+    server.run();
+    let mut connection = Connection::open(&server);
+    let (chunked, length) = ("Transfer-Encoding: chunked", "Content-Length: 14");
+    for (path, headers, early, status, late) in [
+        ("/v3/kv/put", chunked, &*format!("e\r\n{PUT}\r\n"), 200, "0\r\n\r\n"),
+        ("/v3/kv/put", "Content-Length: 15", PUT, 200, "\n"),
+        ("/v3/kv/none", length, "", 404, PUT),
+        ("/health", length, "", 405, PUT),
+    ] {
+        connection.post(path, headers, early);
+        connection.expect(status);
+        connection.send(late);
+    }
+    connection.post("/none", &format!("{length}\r\nExpect: 100-continue"), "");
+    connection.expect(100);
+    connection.expect(404);
+    connection.send(PUT);
+    connection.post("/v3/kv/put", length, PUT);
+    connection.expect(200);
+}
+
+#[test]
+fn headers_and_bodies_have_the_limits_of_the_manual() {
+    let mut server = Server::single();
+    server.run();
+    let mut connection = Connection::open(&server);
+    for (bytes, status) in [(255 << 10, 200), (257 << 10, 431)] {
+        let headers = format!("Content-Length: 14\r\nX-Padding: {}", "a".repeat(bytes));
+        connection.post("/v3/kv/put", &headers, PUT);
+        connection.expect(status);
+    }
+    for (bytes, status) in [(6 << 20, 200), ((6 << 20) + 1, 429), (8 << 20, 429)] {
+        let body = " ".repeat(bytes - PUT.len()) + PUT;
+        connection.post("/v3/kv/put", &format!("Content-Length: {bytes}"), &body);
+        connection.expect(status);
+    }
+}
+
+#[test]
+fn a_401_has_a_challenge() {
+    let mut server = Server::single().with("--bcrypt-cost=4").with("--enable-v2");
+    server.run();
+    for line in ["user add root:secret", "auth enable"] {
+        ctl(std::slice::from_ref(&server), line);
+    }
+    let mut connection = Connection::open(&server);
+    for (path, scheme) in [("/v3/kv/range", "Bearer"), ("/v2/keys/a", "Basic")] {
+        connection.post(path, "Authorization: expired.1\r\nContent-Length: 14", PUT);
+        let head = connection.response();
+        assert!(head.contains(" 401 ") && head.contains(&format!("cate: {scheme} ")), "{head}");
+    }
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use quorate_authority_filter::AuthorityFilter;
+use quorate_gateway::DrainedBody;
 use tokio::io::{self, AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
@@ -135,7 +136,8 @@ impl Connection {
         let mut start = [0; PREFACE.len()];
         reader.read_exact(&mut start).await?;
         let service = service_fn(|request: Request<Incoming>| {
-            let response = routes::serve(Arc::clone(self), request.map(Body::new));
+            let request = DrainedBody::wrap(request, || ()).map(Body::new);
+            let response = routes::serve(Arc::clone(self), request);
             async { Ok::<_, Infallible>(response.await) }
         });
         let reader = AsyncReadExt::chain(std::io::Cursor::new(start), reader);

@@ -10,9 +10,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
 use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use quorate_core::api::Unavailable;
 use quorate_core::limits::LargeRequests;
+use quorate_gateway::DrainedBody;
 use tonic::Status;
 
 use super::framing::PREFIX;
@@ -22,7 +22,7 @@ use super::request_body::Share;
 /// Returns the decompressed messages of `body`, each with its prefix and at most `limit` bytes
 /// long.
 pub(crate) fn messages(
-    body: Incoming,
+    body: DrainedBody,
     limit: usize,
     takes_stream: bool,
     share: Share,
@@ -44,7 +44,7 @@ pub(crate) fn messages(
 }
 
 struct Reader {
-    body: Incoming,
+    body: DrainedBody,
     unread: Bytes,
     limit: usize,
     share: Share,

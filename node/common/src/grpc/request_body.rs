@@ -18,13 +18,14 @@ use bytes::{Buf, Bytes};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt};
 use http::{HeaderMap, HeaderName};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use prometheus::IntCounter;
 use quorate_core::api::Unavailable;
 use quorate_core::limits::{
     LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, Ticket, UploadTimer,
 };
 use quorate_core::types::Ticks;
+use quorate_gateway::DrainedBody;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
@@ -56,7 +57,7 @@ struct ShareInner {
 /// Where the messages of a request come from.
 pub enum Source {
     /// A client that speaks gRPC.
-    Grpc(Incoming),
+    Grpc(DrainedBody),
     /// A gRPC client that compresses its messages with gzip.
     Gzip(BoxStream<'static, Result<Bytes, Status>>),
     /// A client of the JSON gateway.

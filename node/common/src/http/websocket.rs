@@ -19,9 +19,10 @@ use http::header::{
 };
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use quorate_gateway::DrainedBody;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
@@ -66,7 +67,7 @@ pub fn read_token(headers: &HeaderMap, metadata: &mut HeaderMap) {
 /// Accepts the upgrade, and passes incoming messages of up to `limit` bytes to `call` as its
 /// request body.
 pub fn open<F>(
-    mut request: Request<Incoming>,
+    mut request: Request<DrainedBody>,
     (share, limit): (Share, usize),
     call: impl FnOnce(Body) -> F + Send + 'static,
 ) -> Response<Body>

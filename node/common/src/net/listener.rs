@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use http::{Request, Response, Version};
-use hyper::body::Incoming;
+use http::{Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use quorate_core::limits::{RECEIVING_BYTES, REQUEST_WINDOW, UNREAD_BYTES};
 use quorate_core::link::TimeoutScale;
+pub use quorate_gateway::DrainedBody;
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, SockRef, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
@@ -37,6 +37,7 @@ use super::origins::{Arrival, Origins};
 use super::remote::Remote;
 use super::traffic::Flow;
 use super::wire::Wire;
+use crate::http::response::{TEXT, with_type};
 use crate::metrics::clients::Clients;
 use crate::platform::set_tcp_notsent_lowat;
 use crate::stream::Stream;
@@ -76,7 +77,12 @@ pub trait Handler: Clone + Send + Sync + 'static {
     /// The response future. It should be small, because it is moved several times.
     type Future: Future<Output = Result<Response<Body>, Infallible>> + Send;
     /// Handles one request of this client. `flow` is the progress of its connection.
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, flow: Flow) -> Self::Future;
+    fn handle(
+        &self,
+        request: Request<DrainedBody>,
+        remote: &Arc<Remote>,
+        flow: Flow,
+    ) -> Self::Future;
 }
 
 /// The settings of a port.
@@ -383,7 +389,8 @@ async fn serve_connection(
     let service = hyper::service::service_fn(move |request| {
         let (pending, flow) = (responses.begin(&request), flows.next_request());
         let serving = (request.version() != Version::HTTP_2).then(|| flows.serve_http1());
-        let admitted = match hosts.refusal(&request) {
+        let request = DrainedBody::wrap(request, || flows.serve_http1());
+        let admitted = match oversized_head(&request).or_else(|| hosts.refusal(&request)) {
             None => origins.admit(&request, arrival),
             Some(rejection) => Err(rejection),
         };
@@ -420,6 +427,20 @@ async fn serve_connection(
     if let Err(error) = executor::run(connection).await {
         tracing::debug!("connection closed: {error}");
     }
+}
+
+/// Rejects HTTP/1 headers above the limit. hyper's own limit is higher, and depends on its reads.
+fn oversized_head<B>(request: &Request<B>) -> Option<Box<Response<Body>>> {
+    if request.version() == Version::HTTP_2 {
+        return None;
+    }
+    let target = request.uri().path_and_query().map_or(0, |it| it.as_str().len());
+    let fields = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
+    if target + fields.sum::<usize>() <= HEADER_BYTES as usize {
+        return None;
+    }
+    let reason = format!("the request's headers exceed {HEADER_BYTES} bytes\n");
+    Some(Box::new(with_type(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, TEXT, reason)))
 }
 
 fn builder(limits: Http2) -> auto::Builder<InConnection> {

@@ -39,8 +39,8 @@ struct State {
     last_decoded: u32,
     /// The number of requests whose headers are complete.
     requests: u64,
-    /// Whether an HTTP/1 request is being served, or the connection was upgraded.
-    is_serving: bool,
+    /// The unfinished HTTP/1 request bodies and responses. An upgrade never finishes.
+    serving: usize,
     /// Whether the headers of an HTTP/1 request have begun.
     has_partial_head: bool,
 }
@@ -73,7 +73,7 @@ impl Traffic {
         if !is_http2 {
             // Empty lines may precede a request.
             state.has_partial_head |=
-                !state.is_serving && bytes.iter().any(|byte| !b"\r\n".contains(byte));
+                state.serving == 0 && bytes.iter().any(|byte| !b"\r\n".contains(byte));
             return;
         }
         // hyper reads only after it has decoded all complete frames.
@@ -100,10 +100,12 @@ impl Traffic {
             .then_some(state.requests)
     }
 
-    /// Records that the headers of an HTTP/1 request are complete.
+    /// Records that the headers of an HTTP/1 request are complete. No others begin while the result
+    /// lives.
     pub(crate) fn serve_http1(&self) -> Serving {
         let mut state = self.lock();
-        (state.is_serving, state.has_partial_head) = (true, false);
+        state.serving += 1;
+        state.has_partial_head = false;
         state.requests += 1;
         Serving(Some(self.clone()))
     }
@@ -159,7 +161,7 @@ impl Serving {
 impl Drop for Serving {
     fn drop(&mut self) {
         if let Some(traffic) = &self.0 {
-            traffic.lock().is_serving = false;
+            traffic.lock().serving -= 1;
         }
     }
 }

@@ -7,11 +7,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use http::{Request, Response};
-use hyper::body::Incoming;
 use quorate_common::net::remote::Remote;
 use quorate_core::api::diagnosispb::View;
 use quorate_core::api::{Credentials, Login, Method, Subject};
 use quorate_core::store::Target;
+use quorate_gateway::DrainedBody;
 use tonic::body::Body;
 
 use super::unary;
@@ -20,7 +20,7 @@ use crate::member::Member;
 
 pub(crate) async fn serve(
     member: Arc<Member>,
-    mut request: Request<Incoming>,
+    mut request: Request<DrainedBody>,
     remote: Arc<Remote>,
 ) -> Result<Response<Body>, Infallible> {
     request.extensions_mut().insert(remote);
@@ -36,7 +36,7 @@ pub(crate) fn response(view: &View) -> Response<Body> {
     unary::success(unary::body(unary::encode(view)))
 }
 
-fn may_list_members(member: &Member, request: &Request<Incoming>) -> bool {
+fn may_list_members(member: &Member, request: &Request<DrainedBody>) -> bool {
     let subject = match member.auth.credentials(request.headers(), request.extensions()) {
         Credentials::Token(token) => member.auth.lookup_token(&token).map(Subject::User),
         Credentials::Certificate(user) => Some(Subject::User(Login { user, revision: None })),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::stream::try_unfold;
 use http::{Request, Response};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use parking_lot::Mutex;
 use quorate_common::http::response::unavailable;
 use quorate_common::net::listener::Handler;
@@ -20,6 +20,7 @@ use quorate_common::url::Url;
 use quorate_core::migration::{Log, Participant, Status};
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
+use quorate_gateway::DrainedBody;
 use tokio::sync::{Notify, watch};
 use tokio::task::block_in_place;
 use tonic::body::Body;
@@ -143,7 +144,7 @@ impl Exchange {
         participant.status().cloned()
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> Result<Response<Body>, String> {
+    async fn respond(&self, request: Request<DrainedBody>) -> Result<Response<Body>, String> {
         let downloaded = downloaded_member(request.uri().path());
         if downloaded.is_none() && request.uri().path() != PATH {
             if Handshake::parse(request.headers()).is_ok_and(|it| it.recipient() == self.own) {
@@ -169,7 +170,7 @@ impl Exchange {
 impl Handler for MigrationPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>, _: Flow) -> Self::Future {
+    fn handle(&self, request: Request<DrainedBody>, _: &Arc<Remote>, _: Flow) -> Self::Future {
         let exchange = Arc::clone(&self.0);
         Box::pin(async move { Ok(exchange.respond(request).await.unwrap_or_else(unavailable)) })
     }

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Version};
-use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
@@ -25,6 +24,7 @@ use quorate_core::link::TimeoutScale;
 use quorate_core::startup::Start;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
+use quorate_gateway::DrainedBody;
 use tokio::time::sleep;
 use tonic::body::Body;
 
@@ -107,7 +107,7 @@ impl Acceptor {
         &self,
         incoming: Handshake,
         process: Start,
-        request: Request<Incoming>,
+        request: Request<DrainedBody>,
     ) -> Result<Response<Body>, PeerRejection> {
         let removed = self.member.store().has_removed(incoming.from);
         let connections = (!removed).then(|| self.connections(incoming.from)).flatten();
@@ -147,7 +147,7 @@ impl Acceptor {
 pub(crate) fn respond(
     member: &Member,
     acceptor: Option<&Acceptor>,
-    request: Request<Incoming>,
+    request: Request<DrainedBody>,
 ) -> Result<Response<Body>, PeerRejection> {
     // HTTP/2 cannot upgrade a whole connection.
     if request.version() != Version::HTTP_11 {

@@ -63,7 +63,10 @@ pub(crate) fn downloaded_member(path: &str) -> Option<NodeId> {
 }
 
 /// Reads the body of a request, or of the response to an exchange.
-pub(crate) async fn read_status(body: Incoming, dialer: &Dialer) -> Result<Status, String> {
+pub(crate) async fn read_status(
+    body: impl hyper::body::Body<Error = hyper::Error>,
+    dialer: &Dialer,
+) -> Result<Status, String> {
     let body = dialer.wait(TIMEOUT, Limited::new(body, MAX_STATUS_BYTES).collect()).await;
     let body = body?.map_err(|error| error.to_string())?;
     Status::decode(body.to_bytes()).map_err(|_| "invalid migration status".to_owned())

@@ -12,11 +12,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::header::ORIGIN;
 use http::{Request, Response};
-use hyper::body::Incoming;
 use quorate_common::grpc::request_body::{Share, Source, Transcoded};
 use quorate_common::http::websocket;
 use quorate_common::net::remote::Remote;
-use quorate_gateway::{Budget, Call, JsonRequests, max_json_bytes, rejection};
+use quorate_gateway::{Budget, Call, DrainedBody, JsonRequests, max_json_bytes, rejection};
 use tonic::Status;
 use tonic::body::Body;
 
@@ -25,7 +24,7 @@ use super::ClientPort;
 /// Serves a gateway request, over HTTP or a websocket.
 pub(crate) async fn serve(
     port: ClientPort,
-    request: Request<Incoming>,
+    request: Request<DrainedBody>,
     mut remote: Arc<Remote>,
 ) -> Response<Body> {
     let mut call = match Call::new(&request) {

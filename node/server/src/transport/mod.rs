@@ -27,7 +27,6 @@ use std::task::{self, Context, Poll};
 
 use futures_util::TryFutureExt;
 use http::{Method, Request, Response, StatusCode};
-use hyper::body::Incoming;
 use quorate_common::diagnosis::VIEW_PATH;
 use quorate_common::grpc::deadline;
 use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, is_grpc};
@@ -45,6 +44,7 @@ use quorate_common::net::connections::Connections;
 use quorate_common::net::listener::{Handler, unprocessed};
 use quorate_common::net::remote::Remote;
 use quorate_common::net::traffic::Flow;
+use quorate_gateway::DrainedBody;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::{Code, Status};
@@ -206,7 +206,7 @@ impl ClientPort {
 
     fn serve_v2(
         &self,
-        request: Request<Incoming>,
+        request: Request<DrainedBody>,
         remote: &Arc<Remote>,
     ) -> BoxFuture<Response<Body>, Infallible> {
         let services = &self.0;
@@ -287,7 +287,7 @@ impl Handler for ClientPort {
 
     fn handle(
         &self,
-        request: Request<Incoming>,
+        request: Request<DrainedBody>,
         remote: &Arc<Remote>,
         flow: Flow,
     ) -> ResponseFuture {
@@ -297,7 +297,7 @@ impl Handler for ClientPort {
 
 impl ClientPort {
     /// Passes a request to the API that serves its path and content type.
-    fn route(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
+    fn route(&self, request: Request<DrainedBody>, remote: &Arc<Remote>) -> ResponseFuture {
         if request.uri().path() == VIEW_PATH && is_grpc(request.headers()) {
             let (member, remote) = (Arc::clone(&self.0.endpoints.member), Arc::clone(remote));
             return ResponseFuture::untracked(Box::pin(view::serve(member, request, remote)));
@@ -358,7 +358,7 @@ impl Handler for MetricsPort {
 
     fn handle(
         &self,
-        request: Request<Incoming>,
+        request: Request<DrainedBody>,
         remote: &Arc<Remote>,
         flow: Flow,
     ) -> ResponseFuture {
@@ -416,7 +416,7 @@ impl PeerPort {
 impl Handler for PeerPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, _: Flow) -> Self::Future {
+    fn handle(&self, request: Request<DrainedBody>, remote: &Arc<Remote>, _: Flow) -> Self::Future {
         let (services, connection_id) = (Arc::clone(&self.0), remote.number);
         Box::pin(async move { Ok(services.serve(request, connection_id).await) })
     }
@@ -424,7 +424,7 @@ impl Handler for PeerPort {
 
 impl PeerServices {
     /// Routes a peer's request by its path.
-    async fn serve(&self, request: Request<Incoming>, connection_id: u64) -> Response<Body> {
+    async fn serve(&self, request: Request<DrainedBody>, connection_id: u64) -> Response<Body> {
         let Self { member, peers, connections, acceptor } = self;
         member.wait_for_store().await;
         match request.uri().path() {

@@ -18,7 +18,6 @@ use std::time::Instant;
 
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
 use quorate_common::clock::TICK;
 use quorate_common::diagnosis::VIEW_PATH;
 use quorate_common::grpc::protocol::{STREAMS, is_grpc};
@@ -30,6 +29,7 @@ use quorate_common::version;
 use quorate_core::api::etcdserverpb::{ResponseHeader, StatusResponse};
 use quorate_core::startup::{NotReadyResponder, NotReadyResponse, PeerReport};
 use quorate_core::types::Ticks;
+use quorate_gateway::DrainedBody;
 use tokio::time::sleep;
 use tonic::Status;
 use tonic::body::Body;
@@ -76,7 +76,7 @@ impl StartingPort {
 impl Handler for StartingPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, _: Flow) -> Self::Future {
+    fn handle(&self, request: Request<DrainedBody>, remote: &Arc<Remote>, _: Flow) -> Self::Future {
         let (state, remote) = (Arc::clone(&self.0), Arc::clone(remote));
         Box::pin(async move {
             Ok(match &state.kind {
@@ -95,7 +95,11 @@ impl Handler for StartingPort {
 
 impl State {
     /// Rejects a gRPC call, unless it is `Status` or `View`.
-    async fn serve_grpc(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Response<Body> {
+    async fn serve_grpc(
+        &self,
+        request: Request<DrainedBody>,
+        remote: &Arc<Remote>,
+    ) -> Response<Body> {
         let path = request.uri().path().to_owned();
         if path == STATUS {
             return self.status();
@@ -146,7 +150,7 @@ impl State {
         unary::success(unary::body(unary::encode(&status)))
     }
 
-    fn serve_http(&self, request: &Request<Incoming>) -> Response<Body> {
+    fn serve_http(&self, request: &Request<DrainedBody>) -> Response<Body> {
         let (is_get, path) = (request.method() == Method::GET, request.uri().path());
         let mut response = match path {
             _ if self.kind == PortKind::Metrics && !web::is_monitoring_path(path) => {

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 use quorate_common::grpc::request_body::Share;
+use quorate_gateway::DrainedBody;
 
 use super::V2Request;
 use crate::config::parse_bool;
@@ -38,7 +38,7 @@ pub(crate) struct Form(BTreeMap<&'static str, String>);
 /// Reads a body once memory is available. An error is the status and text of the response.
 pub(crate) async fn read(
     headers: &HeaderMap,
-    body: Incoming,
+    body: DrainedBody,
     share: &Share,
     limit: usize,
 ) -> Result<Vec<u8>, (StatusCode, String)> {

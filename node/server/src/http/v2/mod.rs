@@ -22,14 +22,14 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use http::header::{AUTHORIZATION, ORIGIN};
+use http::header::{AUTHORIZATION, ORIGIN, WWW_AUTHENTICATE};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use hyper::body::Incoming;
 use quorate_common::grpc::request_body::Share;
 use quorate_common::http::response::{NOT_FOUND, TEXT, text, with_type};
 use quorate_common::net::remote::Remote;
 use quorate_core::api::{Credentials, Failure};
 use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
+use quorate_gateway::DrainedBody;
 use tonic::body::Body;
 
 use crate::auth::PasswordCheck;
@@ -60,8 +60,22 @@ pub(crate) fn is_v2_path(path: &str) -> bool {
 
 /// Serves a request. Its body may have up to `limit` bytes, and is read once memory is available.
 pub(crate) async fn serve(
+    member: (Arc<Member>, Arc<Peers>),
+    request: Request<DrainedBody>,
+    remote: Arc<Remote>,
+    budget: (Share, usize),
+) -> Response<Body> {
+    let mut response = route(member, request, remote, budget).await;
+    if response.status() == StatusCode::UNAUTHORIZED {
+        let challenge = HeaderValue::from_static(r#"Basic realm="etcd""#);
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    }
+    response
+}
+
+async fn route(
     (member, peers): (Arc<Member>, Arc<Peers>),
-    request: Request<Incoming>,
+    request: Request<DrainedBody>,
     remote: Arc<Remote>,
     (share, limit): (Share, usize),
 ) -> Response<Body> {
