@@ -14,6 +14,7 @@
 //! other proxies.
 
 mod cache;
+mod cut_off;
 mod endpoints;
 mod namespace;
 mod registration;
@@ -23,6 +24,7 @@ mod touched;
 mod watches;
 
 pub use self::cache::{Cache, Limits};
+pub use self::cut_off::{CutOffDetector, Probe};
 pub use self::endpoints::{Endpoint, Endpoints, UpstreamFailure};
 pub use self::namespace::{KeyMapping, Keyed, Namespace};
 pub use self::registration::{Registration, Step};

@@ -20,7 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use crate::common::cluster::{leader, started};
+use crate::common::cluster::{leader, start_all, started};
 use crate::common::etcd::Etcd;
 use crate::common::front::ProxyProcess;
 use crate::common::lease::KeepAlive;
@@ -410,4 +410,32 @@ fn keep_alives_keep_their_token_alive() {
     }
     let (status, response) = http_post_with(url, "/v3/kv/put", &token, r#"{"key":"YQ=="}"#);
     assert_eq!(status, 200, "{response}");
+}
+
+/// The members are separate clusters here, so that one can lose its quorum while the other serves.
+#[tokio::test(flavor = "multi_thread")]
+async fn waits_through_a_proxy_fail_once_their_member_is_cut_off() {
+    let mut pairs = [Server::cluster(2), Server::cluster(2)];
+    pairs.iter_mut().for_each(|pair| start_all(pair));
+    let urls = pairs.each_ref().map(|pair| pair[0].client_url.as_str());
+    let proxy = ProxyProcess::start("grpc-proxy", &urls, &[]);
+    let client = Client::to(&proxy.url());
+    for lease in 1..=3 {
+        client.grant(lease, 600).await;
+    }
+    client.campaign("n", 1, "first").await.unwrap();
+    let mut leaders = client.observe("n").await;
+    assert_eq!(next(&mut leaders).await, "n/1=first");
+    let used = usize::from(Client::to(urls[0]).keys("n").await.is_empty());
+    let partition = async {
+        client.wait_keys("n", &["n/1", "n/2", "n/3"]).await;
+        pairs[used][1].kill();
+    };
+    let (lock, campaign, ()) =
+        tokio::join!(client.lock("n", 2), client.campaign("n", 3, "third"), partition);
+    let observed = timeout(SOON, leaders.message()).await.unwrap();
+    for error in [lock.unwrap_err(), campaign.unwrap_err(), observed.unwrap_err()] {
+        assert_eq!(error.message(), "etcdserver: server stopped");
+    }
+    assert!(client.keys("n").await.is_empty(), "a retry must reach the other member");
 }

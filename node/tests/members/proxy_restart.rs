@@ -1,4 +1,4 @@
-//! Watches through a proxy whose member fails. etcdctl and Kubernetes make them require a leader.
+//! Calls through a proxy whose member fails. etcdctl and Kubernetes make watches require a leader.
 
 use std::time::Duration;
 
@@ -60,4 +60,41 @@ async fn a_watch_that_requires_no_leader_follows_the_requests_to_another_member(
     };
     timeout(SOON, retry).await.unwrap();
     assert_eq!(stream.events(1).await[0].kv.as_ref().unwrap().value, "v");
+}
+
+/// As above, but the proxy gets no request that could show the failure.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_watch_leaves_a_member_without_a_quorum() {
+    let mut pairs = [Server::cluster(2), Server::cluster(2)];
+    pairs.iter_mut().for_each(|pair| start_all(pair));
+    let urls = pairs.each_ref().map(|pair| pair[0].client_url.as_str());
+    let proxy = ProxyProcess::start("grpc-proxy", &urls, &[]);
+    let mut stream = Stream::open(&proxy.url()).await;
+    let cluster = stream.watch(one("k")).await.header.unwrap().cluster_id;
+    let first = pairs[0][0].client().await.status().await.unwrap().header.unwrap().cluster_id;
+    pairs[usize::from(cluster != first)][1].kill();
+    pairs[usize::from(cluster == first)][0].client().await.put("k", "v").await.unwrap();
+    assert_eq!(stream.events(1).await[0].kv.as_ref().unwrap().value, "v");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_write_that_was_not_forwarded_gets_the_error_that_clients_retry() {
+    let mut members = Server::cluster(2);
+    start_all(&mut members);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&members[0].client_url], &[]);
+    let client = Client::connect(&proxy.url()).await;
+    client.put("k", "v").await.unwrap();
+    let started_puts = |member: &Server| {
+        let is_put = |line: &&str| line.contains("started_total") && line.contains(r#""Put""#);
+        member.get("/metrics").1.lines().find(is_put).map(str::to_owned)
+    };
+    let before = started_puts(&members[0]);
+    members[1].kill();
+    let forwarded = tokio::spawn(async move { (client.put("k", "v").await, client) });
+    wait("the put to arrive", || (started_puts(&members[0]) != before).then_some(()));
+    members[0].kill();
+    let (result, client) = forwarded.await.unwrap();
+    assert!(result.unwrap_err().message().contains("may have been applied"));
+    let unsent = client.put("k", "v").await.unwrap_err();
+    assert_eq!(unsent.message(), "there is no connection available");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_core::proxy::{Endpoint, Endpoints, UpstreamFailure};
+use quorate_core::proxy::{CutOffDetector, Endpoint, Endpoints, Probe, UpstreamFailure};
 use quorate_core::types::Ticks;
 use quorate_testkit::proxy::endpoints::{endpoint, world};
 
@@ -60,4 +60,18 @@ fn abandoned_calls_cause_one_check_per_second_of_the_member_in_use() {
     assert_ne!(endpoints.next_sticky(&[]), Some(Arc::clone(&used)));
     endpoints.abandoned(&used);
     assert_eq!(endpoints.check_due_at(), None);
+}
+
+#[test]
+fn waiting_calls_survive_elections_and_outages_but_not_a_partition() {
+    use Probe::{NoneServes, OnlyOthersServe, Serves};
+    for (probes, ends_at) in [
+        (&[NoneServes, OnlyOthersServe, Serves, OnlyOthersServe][..], None),
+        (&[NoneServes; 9], None),
+        (&[OnlyOthersServe, NoneServes, OnlyOthersServe, Serves], None),
+        (&[Serves, NoneServes, OnlyOthersServe, OnlyOthersServe], Some(3)),
+    ] {
+        let mut detector = CutOffDetector::default();
+        assert_eq!(probes.iter().position(|it| detector.on_probe(*it)), ends_at, "{probes:?}");
+    }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, HOST, ORIGIN, TRANSFER_ENCODING};
+use http::header::{ALLOW, CONNECTION, HOST, ORIGIN, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::{Body as HttpBody, Incoming};
@@ -21,6 +21,7 @@ use quorate_common::http::cmdline::{CMDLINE, cmdline};
 use quorate_common::http::profile::{PROFILE, profile};
 use quorate_common::http::response::{METRICS, NOT_FOUND, TEXT, text, with_type};
 use quorate_common::http::websocket;
+use quorate_common::net::listener::DrainedBody;
 use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use tokio::time::timeout;
@@ -52,7 +53,9 @@ impl HttpEndpoints {
         let is_get = request.method() == Method::GET;
         match request.uri().path() {
             "/health" | "/proxy/health" if !is_get => {
-                text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n")
+                let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+                response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
+                response
             }
             "/health" => health(self.check_read().await),
             "/proxy/health" => health(match self.check_read().await {
@@ -104,7 +107,7 @@ impl HttpEndpoints {
     }
 
     /// Forwards a request to a member.
-    pub(crate) async fn forward(&self, request: Request<Incoming>) -> Response<Body> {
+    pub(crate) async fn forward(&self, request: Request<DrainedBody>) -> Response<Body> {
         let is_reading = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
             || request.uri().path() == "/v3/kv/range";
         if self.proxy.is_readonly && !is_reading {

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use quorate_client::status::{is_of_learner, is_unprocessed};
+use quorate_client::status::{NO_CONNECTION, is_of_learner, is_unprocessed};
 use quorate_common::causes::cause_of;
 use quorate_core::proxy::UpstreamFailure;
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
@@ -44,10 +44,9 @@ pub(crate) fn client_status(status: Status) -> Status {
     }
 }
 
-/// Returns the status for when no member is reachable. etcd clients recognize its text to mean that
-/// nothing was sent.
+/// Returns the status for when no member is reachable. Clients retry even a write after it.
 pub(crate) fn unreachable() -> Status {
-    Status::unavailable("there is no connection available: no member of the cluster can be reached")
+    Status::unavailable(NO_CONNECTION)
 }
 
 fn has_cause<E: Error + 'static>(status: &Status) -> bool {

@@ -20,6 +20,7 @@ mod port;
 mod shared_streams;
 mod targets;
 mod upstream;
+mod waiting_calls;
 mod watch;
 
 pub(crate) use self::flags::{Config, GrpcProxyFlags, PING_INTERVAL, PING_TIMEOUT};
@@ -182,6 +183,8 @@ async fn serve(config: Config) -> Result<(), String> {
     tokio::spawn(cluster::sync_endpoints(Arc::clone(&proxy), config.sync_interval));
     let checking = Arc::clone(&proxy);
     tokio::spawn(async move { checking.upstream.check_after_abandoned_calls().await });
+    let probing = Arc::clone(&proxy);
+    tokio::spawn(async move { probing.upstream.waiting.monitor(&probing.upstream).await });
     let registration = tokio::spawn(cluster::register(Arc::clone(&proxy)));
     let listen: Vec<String> = config.listen.iter().map(ToString::to_string).collect();
     tracing::info!(address = listen.join(","), "started gRPC proxy");

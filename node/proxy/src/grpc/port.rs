@@ -8,13 +8,12 @@ use futures_util::stream;
 use http::header::ORIGIN;
 use http::uri::PathAndQuery;
 use http::{Request, Response, Version};
-use hyper::body::Incoming;
 use prost::Message;
 use quorate_common::grpc::codec::Codec;
 use quorate_common::grpc::deadline;
 use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, is_grpc, status};
 use quorate_common::grpc::request_body::Source;
-use quorate_common::net::listener::Handler;
+use quorate_common::net::listener::{DrainedBody, Handler};
 use quorate_common::net::remote::Remote;
 use quorate_common::net::traffic::Flow;
 use quorate_core::api::Unavailable;
@@ -83,7 +82,7 @@ impl HttpPort {
 impl Handler for HttpPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>, _: Flow) -> Self::Future {
+    fn handle(&self, request: Request<DrainedBody>, _: &Arc<Remote>, _: Flow) -> Self::Future {
         let http = Arc::clone(&self.0);
         Box::pin(async move {
             if http.forwards {
@@ -97,7 +96,12 @@ impl Handler for HttpPort {
 impl Handler for ProxyPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>, flow: Flow) -> Self::Future {
+    fn handle(
+        &self,
+        request: Request<DrainedBody>,
+        remote: &Arc<Remote>,
+        flow: Flow,
+    ) -> Self::Future {
         if !is_grpc(request.headers()) {
             return self.http.handle(request, remote, flow);
         }
@@ -172,7 +176,7 @@ fn map_range_response(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
 impl Proxy {
     async fn handle_grpc(
         self: Arc<Self>,
-        request: Request<Incoming>,
+        request: Request<DrainedBody>,
         flow: Flow,
     ) -> Response<Body> {
         let Some(path) = request.uri().path_and_query().cloned() else {
@@ -265,15 +269,16 @@ impl ServerStreamingService<Bytes> for ForwardStream {
             let permit = (!endless).then(|| Arc::clone(&proxy.downloads).try_acquire_owned());
             let permit = permit.transpose().map_err(|_| status(Unavailable::TooManyRequests))?;
             let opening = proxy.upstream.server_streaming(&path, &metadata, message);
-            let responses = if endless { proxy.until_stop(opening).await } else { opening.await }?;
-            let stopping = endless.then(|| Arc::clone(&proxy));
+            let (address, responses) =
+                if endless { proxy.until_stop(opening).await } else { opening.await }?;
+            let end = endless.then(|| until_stop_or_cut_off(Arc::clone(&proxy), address));
             Ok(responses.map(|responses| {
                 let translated = Box::pin(responses.map(move |response| {
                     let _permit = &permit;
                     map_response(&proxy, response?)
                 }));
-                match stopping {
-                    Some(proxy) => cancel_at_shutdown(translated, proxy),
+                match end {
+                    Some(end) => cancel_at(translated, end),
                     None => translated,
                 }
             }))
@@ -281,10 +286,20 @@ impl ServerStreamingService<Bytes> for ForwardStream {
     }
 }
 
-/// Passes responses through until the proxy shuts down, and then yields an error.
-fn cancel_at_shutdown(responses: ResponseStream, proxy: Arc<Proxy>) -> ResponseStream {
-    let stop = stream::once(async move { Some(Err(proxy.wait_for_shutdown().await)) });
-    // `None` marks the last response, so that the merged stream does not wait for shutdown.
+async fn until_stop_or_cut_off(proxy: Arc<Proxy>, address: Arc<str>) -> Status {
+    tokio::select! {
+        status = proxy.wait_for_shutdown() => status,
+        status = proxy.upstream.waiting.until_cut_off(&address) => status,
+    }
+}
+
+/// Passes responses through until `end` returns an error.
+fn cancel_at(
+    responses: ResponseStream,
+    end: impl Future<Output = Status> + Send + 'static,
+) -> ResponseStream {
+    let stop = stream::once(async move { Some(Err(end.await)) });
+    // `None` marks the last response, so that the merged stream does not wait for `end`.
     let responses = responses.map(Some).chain(stream::iter([None]));
     Box::pin(responses.merge(stop).map_while(|response| response))
 }

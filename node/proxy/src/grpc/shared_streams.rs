@@ -195,10 +195,12 @@ async fn listen<M: Message + Default>(
         Err(status) => return status,
     };
     let mut left = pin!(proxy.upstream.left(&address));
+    let mut cut_off = pin!(proxy.upstream.waiting.until_cut_off(&address));
     let end = loop {
         let received = tokio::select! {
             received = messages.message() => received,
             () = &mut left => return Status::unavailable("the proxy has left this member"),
+            status = &mut cut_off => return status,
         };
         let message = match received {
             Ok(Some(message)) => decoded(message),

@@ -21,6 +21,7 @@ use quorate_client::failure::Failure;
 use quorate_client::settings::Settings;
 use quorate_client::status::{is_of_learner, is_unprocessed};
 use quorate_common::clock::TICK;
+use quorate_common::grpc::protocol::WAITING;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::proxy::{Endpoint, Endpoints, UpstreamFailure};
 use tokio::sync::{Notify, watch};
@@ -35,6 +36,7 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 use super::bytes::RawCodec;
 use super::failures::{classify, client_status, is_timeout, unreachable};
 use super::targets::Targets;
+use super::waiting_calls::WaitingCalls;
 use crate::clock::{Clock, ticks};
 
 /// Headers that describe the client's connection, and are not forwarded.
@@ -67,6 +69,7 @@ pub(crate) struct Upstream {
     has_abandoned_call: Notify,
     /// The last member that responded while it was the current one.
     serving: watch::Sender<Option<Arc<str>>>,
+    pub waiting: WaitingCalls,
     grpc_targets: Targets,
     http_targets: Targets,
     settings: Settings,
@@ -135,6 +138,7 @@ impl Upstream {
             dialling: tokio::sync::Mutex::default(),
             has_abandoned_call: Notify::new(),
             serving: watch::Sender::new(None),
+            waiting: WaitingCalls::default(),
             grpc_targets: Targets::new(&settings, b"h2")?,
             http_targets: Targets::new(&settings, b"http/1.1")?,
             settings,
@@ -194,19 +198,20 @@ impl Upstream {
         is_read_only: bool,
     ) -> Result<Response<Bytes>, Status> {
         self.check_size(message.len(), usize::MAX)?;
-        self.call((path, metadata, message), is_read_only, |mut member, request, path| async move {
+        let send = |mut member: Grpc<Channel>, request, path| async move {
             member.unary(request, path, RawCodec).await
-        })
-        .await
+        };
+        let (_, response) = self.call((path, metadata, message), is_read_only, send).await?;
+        Ok(response)
     }
 
-    /// Makes a server-streaming call.
+    /// Makes a server-streaming call, and also returns the member that serves it.
     pub(crate) async fn server_streaming(
         &self,
         path: &PathAndQuery,
         metadata: &MetadataMap,
         message: Bytes,
-    ) -> Result<Response<Streaming<Bytes>>, Status> {
+    ) -> Result<(Arc<str>, Response<Streaming<Bytes>>), Status> {
         self.call((path, metadata, message), true, |mut member, request, path| async move {
             member.server_streaming(request, path, RawCodec).await
         })
@@ -227,7 +232,11 @@ impl Upstream {
             ready(&mut member).await?;
             member.streaming(request(metadata, messages), path.clone(), RawCodec).await
         };
-        match opened.await {
+        let opened = tokio::select! {
+            opened = opened => opened,
+            status = self.waiting.until_cut_off(&connection.address) => Err(status),
+        };
+        match opened {
             Ok(response) => {
                 self.record_response(&connection.address);
                 Ok((connection.address, response.into_inner()))
@@ -270,6 +279,25 @@ impl Upstream {
         }
     }
 
+    /// Returns whether a member serves reads now. The choice of the current one is not affected.
+    pub(crate) async fn serves(&self, address: &str) -> bool {
+        let connected = lock(&self.channels).get(address).cloned();
+        let check = async {
+            let channel = match connected {
+                Some(channel) => Ok(channel),
+                None => self.dial(address).await,
+            };
+            let Ok(channel) = channel else { return false };
+            self.check(channel).await.is_none()
+        };
+        timeout(CHECK_TIMEOUT, check).await.unwrap_or(false)
+    }
+
+    /// Sends further calls to another member.
+    pub(crate) fn leave(&self, address: &Arc<str>) {
+        self.record_failure(address, Some(UpstreamFailure::Unserved));
+    }
+
     /// Reads linearizably. A member without a leader rejects that at once, even without a token.
     async fn check(&self, channel: Channel) -> Option<UpstreamFailure> {
         let range = RangeRequest { key: HEALTH_KEY.into(), count_only: true, ..Default::default() };
@@ -288,14 +316,22 @@ impl Upstream {
         (path, metadata, message): (&PathAndQuery, &MetadataMap, Bytes),
         is_read_only: bool,
         send: impl Fn(Grpc<Channel>, Request<Bytes>, PathAndQuery) -> F,
-    ) -> Result<T, Status>
+    ) -> Result<(Arc<str>, T), Status>
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let attempt = async |channel| {
+        let attempt = async |address: Arc<str>, channel| {
             let mut member = self.client(channel);
             ready(&mut member).await?;
-            send(member, request(metadata, message.clone()), path.clone()).await
+            let response = send(member, request(metadata, message.clone()), path.clone());
+            if !WAITING.contains(&path.path()) {
+                return response.await;
+            }
+            tokio::select! {
+                biased; // An acquired lock must be reported.
+                response = response => response,
+                status = self.waiting.until_cut_off(&address) => Err(status),
+            }
         };
         self.with_failover(is_read_only, attempt).await
     }
@@ -303,8 +339,8 @@ impl Upstream {
     async fn with_failover<T, F>(
         &self,
         is_read_only: bool,
-        call: impl Fn(Channel) -> F,
-    ) -> Result<T, Status>
+        call: impl Fn(Arc<str>, Channel) -> F,
+    ) -> Result<(Arc<str>, T), Status>
     where
         F: Future<Output = Result<T, Status>>,
     {
@@ -322,13 +358,13 @@ impl Upstream {
             };
             let mut pending =
                 PendingCall { upstream: self, address: &address, has_response: false };
-            let result = call(channel).await;
+            let result = call(Arc::clone(&address), channel).await;
             pending.has_response = !result.as_ref().is_err_and(is_timeout);
             drop(pending);
             let status = match result {
                 Ok(response) => {
                     self.record_response(&address);
-                    return Ok(response);
+                    return Ok((address, response));
                 }
                 Err(status) => status,
             };
@@ -340,7 +376,10 @@ impl Upstream {
             tried.push(address);
             // Prefer another error to a learner's: clients do not retry that one, and another
             // endpoint may recover soon.
-            if !is_of_learner(&status) || self.endpoints().len() == 1 {
+            let is_useful = !is_of_learner(&status) || self.endpoints().len() == 1;
+            // Once a member has had the call, the client must not hear that nothing was sent.
+            let is_unsent = |status: &Status| classify(status) == Some(UpstreamFailure::Unsent);
+            if is_useful && (!is_unsent(&status) || last.as_ref().is_none_or(is_unsent)) {
                 last = Some(status);
             }
         }
