@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use super::evidence::Evidence;
 use super::{Kind, Micros, Problem};
+use crate::api::diagnosispb::View;
 use crate::member::request_timeout;
 use crate::store::alarm_name;
 use crate::types::{NodeId, Ticks, duration};
@@ -34,13 +35,63 @@ pub enum Writes {
     Unknown,
 }
 
-pub(super) fn assess(evidence: &Evidence<'_>, problems: &[Problem]) -> (Writes, String) {
-    let unknown = |reason: &str| {
-        (Writes::Unknown, format!("Whether the cluster serves writes is unknown: {reason}."))
+/// Whether the cluster serves writes, and why.
+pub(super) struct Assessment {
+    pub writes: Writes,
+    pub summary: String,
+    pub is_electing: bool,
+}
+
+/// Returns the sources of the views that know that they cannot serve writes.
+pub(super) fn unable(evidence: &Evidence<'_>, views: &[View]) -> Vec<NodeId> {
+    let is_unable = |id: &NodeId| {
+        evidence.current.get(id).is_some_and(|own| !own.errors.is_empty())
+            || is_isolated(evidence, *id)
     };
-    let unavailable = |reason: &str| {
-        (Writes::Unavailable, format!("The cluster does not serve writes: {reason}."))
+    evidence
+        .ids()
+        .filter(|id| views.iter().any(|it| it.member_id == id.0))
+        .filter(is_unable)
+        .collect()
+}
+
+/// Whether a member reaches neither a quorum nor another member that leads.
+fn is_isolated(evidence: &Evidence<'_>, id: NodeId) -> bool {
+    // etcd reports no links, and neither does a member that waits to join.
+    let own = evidence.current.get(&id);
+    own.is_some_and(|own| {
+        let reaches_leader = own.link(NodeId(own.leader)).is_some_and(|link| link.is_up);
+        let has_links = own.election_timeout_ms > 0 && own.errors.is_empty();
+        has_links && !reaches_leader && evidence.reach(id) < evidence.quorum()
+    })
+}
+
+/// Says what is certain about the `unable` members, and then what is unknown.
+fn unknown(evidence: &Evidence<'_>, unable: &[NodeId], reason: &str) -> Assessment {
+    let summary = if unable.is_empty() {
+        format!("Whether the cluster serves writes is unknown: {reason}.")
+    } else {
+        let is_cut_off = unable.iter().all(|id| is_isolated(evidence, *id));
+        let cause = if is_cut_off { " without a leader or a quorum" } else { "" };
+        let names = evidence.names(unable);
+        format!(
+            "{names} cannot serve writes{cause}. Whether other members do is unknown: {reason}."
+        )
     };
+    Assessment { writes: Writes::Unknown, summary, is_electing: false }
+}
+
+fn unavailable(reason: &str) -> Assessment {
+    let summary = format!("The cluster does not serve writes: {reason}.");
+    Assessment { writes: Writes::Unavailable, summary, is_electing: false }
+}
+
+pub(super) fn assess(
+    evidence: &Evidence<'_>,
+    problems: &[Problem],
+    unable: &[NodeId],
+) -> Assessment {
+    let unknown = |reason: &str| unknown(evidence, unable, reason);
     if evidence.last.is_empty() {
         return unknown("no member has responded");
     } else if evidence.members.is_empty() {
@@ -77,7 +128,7 @@ pub(super) fn assess(evidence: &Evidence<'_>, problems: &[Problem]) -> (Writes, 
         let plural = if tolerance == 1 { "" } else { "s" };
         let summary =
             format!("The cluster serves writes, and tolerates {tolerance} more failure{plural}.");
-        return (Writes::Available { tolerance }, summary);
+        return Assessment { writes: Writes::Available { tolerance }, summary, is_electing: false };
     }
     // If a quorum is alive, the members that its leader cannot reach form no other.
     let is_cut_off = |id: &NodeId| {
@@ -88,7 +139,10 @@ pub(super) fn assess(evidence: &Evidence<'_>, problems: &[Problem]) -> (Writes, 
     let usable = able.clone().filter(|id| alive < quorum || !is_cut_off(id)).count();
     if usable < quorum && able.clone().count() < evidence.voters().count() {
         unavailable(&count(usable, "entries can be persisted by"))
-    } else if able.filter(may_follow).count() < quorum {
+    } else if able.clone().filter(may_follow).count() < quorum {
+        if able.into_iter().any(|id| evidence.reach(id) >= quorum) {
+            return Assessment { is_electing: true, ..unavailable("it is electing a leader") };
+        }
         unavailable(&count(alive, "there is no leader, with evidence of"))
     } else if alive < quorum {
         unknown(&count(alive, "there is evidence of only"))

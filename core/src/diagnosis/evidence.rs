@@ -25,6 +25,8 @@ pub(super) struct Evidence<'a> {
     pub stalled: BTreeMap<NodeId, u64>,
     /// The newest term for which a member knows a leader, unless that leader has stepped down.
     pub leader: Option<(u64, NodeId)>,
+    /// The members that have been silent since before that leader's election, whatever their links show.
+    silent: Vec<NodeId>,
 }
 
 impl Observation {
@@ -80,13 +82,18 @@ impl<'a> Evidence<'a> {
         let leader = led.map(|it| (it.term, NodeId(it.leader))).max().filter(|(term, id)| {
             current.get(id).is_none_or(|it| it.leader == id.0 || it.term < *term)
         });
+        // A member reports twice per election timeout.
+        let has_missed_election = |_: &NodeId, it: &mut &Observation| {
+            leader.is_some_and(|(term, _)| it.term < term) && it.exceeds(it.age_ms, 1)
+        };
+        let silent = current.extract_if(.., has_missed_election).map(|(id, _)| id).collect();
         // etcd and older releases report no configuration.
         let configured = current.values().filter(|it| !it.voters.is_empty());
         let voters = match configured.max_by_key(|it| (it.term, it.commit, it.leader == it.id)) {
             Some(newest) => newest.voters.iter().copied().map(NodeId).collect(),
             None => members.iter().filter(|it| !it.is_learner).map(|it| NodeId(it.id)).collect(),
         };
-        Self { members, ids, voters, current, last, stalled, leader }
+        Self { members, ids, voters, current, last, stalled, leader, silent }
     }
 
     /// Returns the members in the order of their names.
@@ -141,7 +148,13 @@ impl<'a> Evidence<'a> {
 
     /// Whether a member has responded to the client or to another member.
     pub(crate) fn is_alive(&self, id: NodeId) -> bool {
-        self.current.contains_key(&id) || self.links_to(id).any(|link| link.is_up)
+        let has_link = self.links_to(id).any(|link| link.is_up);
+        self.current.contains_key(&id) || (has_link && !self.silent.contains(&id))
+    }
+
+    /// Returns the number of voters that a member reaches, including itself.
+    pub(crate) fn reach(&self, id: NodeId) -> usize {
+        self.voters().filter(|peer| *peer == id || self.is_up(id, *peer) == Some(true)).count()
     }
 
     /// Returns the leader's view of a follower.

@@ -16,6 +16,8 @@ const MAX_ROUND_TRIP: u64 = 50;
 const MAX_LOADED_ROUND_TRIP: u64 = 75;
 /// The election timeouts in which a member must find the leader.
 const MAX_LEADERLESS: u64 = 3;
+/// The election timeouts in which a new process connects to its peers.
+const MAX_CONNECTING: u64 = 3;
 /// The election timeouts for which a follower may lack a committed entry.
 const MAX_LAG: u64 = 4;
 /// The election timeouts for which a member may be unable to dial a peer that has dialed it.
@@ -68,6 +70,7 @@ fn dial_error(link: &Link) -> Option<&'static str> {
         DialFailure::OtherMember => "other_member",
         DialFailure::DataDirectory => "data_directory",
         DialFailure::OldRelease => "old_release",
+        DialFailure::Starting => "starting",
     })
 }
 
@@ -86,7 +89,7 @@ pub(super) fn add_problems(evidence: &Evidence<'_>, problems: &mut Vec<Problem>)
     let explained = Vec::from_iter(causes.flat_map(|problem| problem.subject.members()));
     for id in evidence.ids().filter(|id| !main.contains(id)) {
         if !explained.contains(&id) {
-            problems.extend(unreachable(evidence, id));
+            problems.extend(starting(evidence, id).or_else(|| unreachable(evidence, id)));
         }
     }
     for LinkRow { ends: [a, b], state, .. } in rows(evidence) {
@@ -138,6 +141,16 @@ fn main_group(evidence: &Evidence<'_>) -> Vec<NodeId> {
     };
     let voters = |group: &Vec<NodeId>| evidence.voters().filter(|id| group.contains(id)).count();
     evidence.current.keys().map(group_of).max_by_key(voters).unwrap_or_default()
+}
+
+/// Finds a member that responds on its peer port, but accepts no link yet.
+fn starting(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
+    evidence.links_to(id).find(|link| link.dial_failure() == DialFailure::Starting)?;
+    let text = format!(
+        "{} is running, but waits to join the cluster; if that lasts, see its log output.",
+        evidence.name(id)
+    );
+    Some(Problem { kind: Kind::NotServing, subject: Subject::Member(id), text })
 }
 
 fn unreachable(evidence: &Evidence<'_>, id: NodeId) -> Option<Problem> {
@@ -198,6 +211,7 @@ fn dial_failure(
         DialFailure::OldRelease => {
             "leads to Quorate 0.4.0 or older; upgrade through 0.6.0, or stop all members once"
         }
+        DialFailure::Starting => "leads to a member that is still starting; see its log output",
     };
     Some(format!("from {}, the peer URL of {} {cause}", evidence.name(from), evidence.name(to)))
 }
@@ -233,6 +247,14 @@ fn partition(evidence: &Evidence<'_>, a: NodeId, b: NodeId) -> String {
         Some(link.last_contact_ms.is_none_or(|millis| own.exceeds(millis, 1)))
     };
     let remedy = dial_failure(evidence, [(a, b), (b, a)].into_iter());
+    let is_new = |id: &NodeId| {
+        let own = evidence.current.get(id);
+        own.is_some_and(|it| it.process != 0 && !it.exceeds(it.uptime_ms, MAX_CONNECTING))
+    };
+    if let Some(new) = [a, b].into_iter().find(is_new).filter(|_| remedy.is_none()) {
+        let (both, new) = (evidence.names(&[a, b]), evidence.name(new));
+        return format!("{both} are not connected yet, because {new} has just started.");
+    }
     let remedy =
         remedy.as_deref().unwrap_or("check the routes and firewalls between their peer URLs");
     let (silence, a, b) =

@@ -65,9 +65,12 @@ impl MemberRow {
         let role = match own {
             _ if member.is_some_and(|it| it.is_learner) => Some("learner"),
             _ if leader == Some(id) && evidence.is_alive(id) => Some("leader"),
-            Some(own) if own.leader == 0 || own.leader == id.0 => Some("leaderless"),
+            Some(own) if own.leader == 0 => Some("leaderless"),
+            // It has been replaced, and has not reported since.
+            Some(own) if own.leader == id.0 => None,
             Some(_) => Some("follower"),
-            None => progress.filter(|it| it.is_active).map(|_| "follower"),
+            // A new leader assumes that every follower is active.
+            None => progress.filter(|it| it.is_active && evidence.is_alive(id)).map(|_| "follower"),
         };
         // Observations differ in age, so compare indexes from one of them if possible.
         let newest = evidence.current.values().map(|it| it.commit).max().unwrap_or(0);

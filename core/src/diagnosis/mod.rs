@@ -26,6 +26,7 @@ mod words;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use self::availability::Assessment;
 pub use self::availability::Writes;
 pub use self::clocks::MAX_CLOCK_OFFSET_MS;
 pub use self::crashes::Crashes;
@@ -42,8 +43,12 @@ use crate::types::NodeId;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Diagnosis {
     pub writes: Writes,
-    /// One sentence about `writes`.
+    /// Describes `writes`.
     pub summary: String,
+    /// Whether a quorum is connected, but has no leader yet.
+    pub is_electing: bool,
+    /// The members that have provided a view, and know that they cannot serve writes.
+    pub unable: Vec<NodeId>,
     /// Sorted by name.
     pub members: Vec<MemberRow>,
     pub links: Vec<LinkRow>,
@@ -108,9 +113,19 @@ pub fn diagnose(views: &[View]) -> Diagnosis {
     problems.extend(clocks::problems(evidence));
     problems.extend(separation::problem(views, evidence));
     problems.sort_by_key(|problem| problem.kind);
-    let (writes, summary) = availability::assess(evidence, &problems);
+    let unable = availability::unable(evidence, views);
+    let Assessment { writes, summary, is_electing } =
+        availability::assess(evidence, &problems, &unable);
     let members = evidence.ids().map(|id| MemberRow::new(evidence, id)).collect();
-    Diagnosis { writes, summary, members, links: links::rows(evidence), problems }
+    Diagnosis {
+        writes,
+        summary,
+        is_electing,
+        unable,
+        members,
+        links: links::rows(evidence),
+        problems,
+    }
 }
 
 impl Subject {

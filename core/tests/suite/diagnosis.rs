@@ -191,7 +191,39 @@ fn sentences() {
         it.0[0].links[1].clock_lead_ms = 5000;
         it.0[1].links[1].clock_lead_ms = 2000;
     });
+    case("a leader that has lost both followers", 3, &[1], |it| it.cut(&[(1, 2), (1, 3)]));
+    case("a follower that reaches only the leader", 5, &[5], |it| {
+        it.cut(&[(2, 5), (3, 5), (4, 5)]);
+    });
+    case("three members that reach no other", 3, &[1, 2, 3], |it| {
+        it.cut(&[(1, 2), (1, 3), (2, 3)]);
+        it.0.iter_mut().for_each(|it| it.leader = 0);
+    });
+    case("a member that waits to join, by its own view", 1, &[1], |it| {
+        it.1.clear();
+        it.0[0].errors = vec!["this member cannot serve yet".into()];
+    });
+    case("an added member that waits to join", 4, &[1], |it| {
+        it.cut(&[(1, 4), (2, 4), (3, 4)]);
+        it.0.iter_mut().for_each(|it| it.voters = vec![1, 2, 3]);
+        it.0[0].links[2].set_dial_failure(DialFailure::Starting);
+    });
+    case("a member that has just started", 3, &[1], |it| {
+        it.cut(&[(2, 3)]);
+        (it.0[2].process, it.0[2].uptime_ms) = (7, 500);
+    });
     insta::assert_snapshot!(text);
+}
+
+#[test]
+fn a_frozen_leader_has_no_role_and_adds_no_tolerance_once_it_is_replaced() {
+    for (age_ms, tolerance) in [(400, 1), (1200, 0)] {
+        let mut cluster = Cluster::new(3);
+        (cluster.0[2].term, cluster.0[2].leader, cluster.0[2].age_ms) = (1, 3, age_ms);
+        let Diagnosis { writes, members, problems, .. } = cluster.seen_by(&[1]);
+        assert_eq!((writes, members[2].role), (Writes::Available { tolerance }, None));
+        assert_eq!(problems.len(), 1 - tolerance);
+    }
 }
 
 #[test]

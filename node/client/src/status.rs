@@ -9,6 +9,8 @@ use tonic::{Code, Status};
 use crate::failure::{Exit, Failure};
 
 const NO_LEADER: &str = "etcdserver: no leader";
+/// The exact text by which etcd's Go client recognizes that a request was not sent.
+pub const NO_CONNECTION: &str = "there is no connection available";
 
 /// Returns whether the member rejected the request because it is a learner.
 pub fn is_of_learner(status: &Status) -> bool {
@@ -29,6 +31,10 @@ pub fn is_unanswered(status: &Status) -> bool {
 /// Returns whether the request was never sent, or the member guarantees that it did not process it
 /// (RFC 9113 §8.7).
 pub fn is_unprocessed(status: &Status) -> bool {
+    // A gRPC proxy has reached no member.
+    if status.code() == Code::Unavailable && status.message() == NO_CONNECTION {
+        return true;
+    }
     // `hyper` cancels the requests that are still queued when their connection closes.
     if cause_of::<hyper::Error>(status).is_some_and(hyper::Error::is_canceled) {
         return true;

@@ -57,6 +57,7 @@ fn one_member_reports_a_healthy_a_degraded_and_a_lost_cluster() {
     assert!(text.contains("tolerates 0 more failures"), "{text}");
     members[1].kill();
     let text = wait_for_status(&members[0], 9, "only 1 of 3 voters");
+    assert!(text.starts_with("m0 cannot serve writes without a leader or a quorum. "), "{text}");
     assert!(text.contains("is unknown") && text.contains("m1 is unreachable from m0 "), "{text}");
 
     members[0].stop("TERM");
@@ -332,4 +333,23 @@ fn etcd_shows_what_its_api_offers() {
     let alarm = r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#;
     wait("the alarm", || (members[0].post("/v3/maintenance/alarm", alarm).0 == 200).then_some(()));
     wait_for_status(&members[0], 9, "the NOSPACE alarm is active");
+}
+
+#[test]
+fn an_added_member_that_waits_to_join_is_not_unreachable() {
+    let mut member = Server::single();
+    member.run();
+    let mut added = Server::joining("new", |peer| {
+        let (_, text) = run_to_exit(ctl(&member, &format!("member add new --peer-urls={peer}")));
+        assert!(text.contains("does not vote until it has started and caught up"), "{text}");
+        // It looks for the cluster at a wrong URL.
+        format!("new={peer},old={}", Server::single().peer_url)
+    });
+    wait_for_status(&member, 8, "is unreachable");
+    added.start();
+    let text = wait_for_status(&member, 8, "is running, but waits to join");
+    assert!(!text.contains("unreachable"), "{text}");
+    let both = format!("status --endpoints {}", added.client_url);
+    wait_for(|| ctl(&member, &both), 8, "has not joined a cluster yet");
+    wait_for_status(&added, 9, "a new member cannot serve writes.");
 }

@@ -100,10 +100,32 @@ fn a_browser_follows_a_failure() {
     browser.wait_until(
         "graph.querySelectorAll('line.down').length == 2 && !document.querySelector('b')",
     );
+    members[1].kill();
+    browser.wait_until(
+        "state.textContent == 'This member cannot serve writes' && banner.className == 'unavailable' \
+         && [...members.rows].map(it => it.className).sort().join() == 'down,unknown,unknown'",
+    );
     members[0].kill();
-    browser.wait_until("state.textContent == 'unknown' && details.className == 'stale'");
-    members[0].start();
-    browser.wait_until("state.textContent == 'degraded' && details.className == ''");
+    browser.wait_until("state.textContent == 'Unknown' && details.className == 'stale'");
+    // A long timeout keeps the election in view.
+    let mut members =
+        Vec::from_iter(members.into_iter().map(|it| it.with("--election-timeout=4000")));
+    members[..2].iter_mut().for_each(Server::start);
+    browser.wait_until("state.textContent == 'Electing a leader'");
+    browser.wait_until("state.textContent == 'Degraded' && details.className == ''");
+    browser.wait_until(
+        "[...charts.querySelectorAll('h2')].every(it => /this member|whole cluster/.test(it.textContent))",
+    );
+    browser.wait_until(
+        "charts.querySelectorAll('strong')[2].textContent == members.rows[1].cells[7].textContent",
+    );
+    let phone = json!({ "width": 360, "height": 700, "deviceScaleFactor": 2, "mobile": true });
+    browser.call("Emulation.setDeviceMetricsOverride", phone);
+    browser.wait_until("graph.getScreenCTM().a > 0.99");
+    browser.wait_until(
+        "(table.scrollLeft = 300, table.scrollLeft == 300 \
+         && members.rows[0].cells[0].getBoundingClientRect().left >= 0)",
+    );
     browser.wait_until(
         "performance.getEntriesByType('resource').every(it => it.name == origin + '/ui/status')",
     );

@@ -124,6 +124,10 @@ impl Diagnoses {
         };
         if !problems.iter().all(|problem| is_fair(&problem.subject)) {
             return Err("blames a healthy member or link");
+        } else if *writes == Writes::Unknown
+            && diagnosis.unable.iter().any(|it| !faulty.contains(it))
+        {
+            return Err("says that a healthy member cannot serve");
         } else if source.is_some_and(|source| fault.members == [source]) {
             return Ok(());
         }

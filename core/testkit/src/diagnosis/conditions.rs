@@ -284,7 +284,7 @@ fn clock_ahead(case: &mut Case<'_>) {
 fn failing_dials(case: &mut Case<'_>) {
     use DialFailure::{
         DataDirectory, NoResponse, NotAPeerPort, OldRelease, OtherCluster, OtherMember, Refused,
-        Tls, Unresolved,
+        Starting, Tls, Unresolved,
     };
     let failure = case.pick(&[
         NoResponse,
@@ -296,6 +296,7 @@ fn failing_dials(case: &mut Case<'_>) {
         OtherMember,
         DataDirectory,
         OldRelease,
+        Starting,
     ]);
     case.report(|own, case| {
         let link = own.links.last_mut().unwrap();

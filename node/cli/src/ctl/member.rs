@@ -69,7 +69,15 @@ pub(crate) async fn add(
         })
         .await?;
     let is_v2_syntax = flags::list(&flags.peer_urls).is_empty();
-    printer.member_add(&name, is_v2_syntax, &response)
+    printer.member_add(&name, is_v2_syntax, &response)?;
+    if !is_learner {
+        // Scripts evaluate the standard output.
+        to_stderr!(
+            "Note: in a Quorate cluster, the new member does not vote until it has started and caught \
+             up. `member list` does not show that. Wait until `quorate ctl status` reports no problems."
+        );
+    }
+    Ok(())
 }
 
 /// `member remove <memberID>`

@@ -57,6 +57,8 @@ fn status(view: View, metrics: Option<&Metrics>) -> String {
     let mut status = to_json(&diagnosis);
     status["page"] = json!({
         "member": own,
+        "cannot_serve": !diagnosis.unable.is_empty(),
+        "is_electing": diagnosis.is_electing,
         "titles": TITLES,
         "rows": Vec::from_iter(diagnosis.members.iter().map(cells)),
         "writes": metrics.map(|it| it.keys.puts.get() + it.keys.deletes.get()),

@@ -9,10 +9,12 @@ use super::error::PeerRequestError;
 use super::handshake::{OLD_RELEASE, OTHER_CLUSTER};
 
 /// Peers of every release give the reason for a rejection only as text. The first match decides.
-const CAUSES: [(&str, DialFailure); 11] = [
+const CAUSES: [(&str, DialFailure); 13] = [
     (OTHER_CLUSTER, DialFailure::OtherCluster),
     (OLD_RELEASE, DialFailure::OldRelease),
     (RUNS_ETCD, DialFailure::NotAPeerPort),
+    ("this member cannot serve yet", DialFailure::Starting),
+    ("has not joined its cluster yet", DialFailure::Starting),
     ("this is member ", DialFailure::OtherMember),
     ("data director", DialFailure::DataDirectory),
     ("timed out", DialFailure::NoResponse),

@@ -9,6 +9,8 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::io::Write;
 use std::time::Duration;
 
+use anstream::{AutoStream, ColorChoice};
+use clap::builder::styling::{AnsiColor, Style};
 use quorate_client::client::dial_target;
 use quorate_client::credentials::Login;
 use quorate_client::failure::{Exit, Failure};
@@ -198,6 +200,9 @@ impl Sources {
             let reason = match &source.result {
                 Some(Err(reason)) => reason,
                 None if source.view.is_none() => "no response in time",
+                _ if source.view.iter().any(|view| view.member_id == 0 && !is_listed(view)) => {
+                    "it is running, but has not joined a cluster yet"
+                }
                 _ if !source.view.iter().all(is_listed) => {
                     "it is not a member now; it may have been removed"
                 }
@@ -219,7 +224,14 @@ impl Sources {
 }
 
 fn report(diagnosis: &Diagnosis, table: &str) -> String {
-    let mut parts = vec![diagnosis.summary.clone()];
+    let fails_writes = match diagnosis.writes {
+        Writes::Available { .. } => false,
+        Writes::Unavailable => true,
+        Writes::Unknown => !diagnosis.unable.is_empty(),
+    };
+    let has_colors = AutoStream::choice(&std::io::stdout()) != ColorChoice::Never;
+    let style = if fails_writes && has_colors { AnsiColor::Red.on_default() } else { Style::new() };
+    let mut parts = vec![format!("{style}{}{style:#}", diagnosis.summary)];
     if !diagnosis.members.is_empty() {
         parts.push(table.trim_end().to_owned());
     }
