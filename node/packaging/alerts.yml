@@ -168,10 +168,28 @@ groups:
         annotations:
           summary: 'A certificate or CA for the {{ $labels.port }} port of {{ $labels.instance }} has {{ $value | printf "%.0f" }} days of validity left. Renew it.'
 
-      # This rule needs the node exporter on each host, as in docs/deployment.md.
+      # These rules need the node exporter on each host, as in docs/deployment.md.
       - alert: QuorateBackupVerificationFailed
-        expr: node_systemd_unit_state{name="quorate-verify.service", state="failed"} == 1
+        # The next run clears the state "failed", so the alert stays until a run has succeeded.
+        expr: |
+          max without (state) (node_systemd_unit_state{name="quorate-verify.service", state="failed"}) == 1
+          or (
+            max without (state) (node_systemd_unit_state{name="quorate-verify.service", state="inactive"}) == 0
+            and on (instance) ALERTS{alertname="QuorateBackupVerificationFailed"}
+          )
         labels:
           severity: critical
         annotations:
           summary: "The backup archive failed its verification on {{ $labels.instance }}. Run `journalctl -u quorate-verify` there."
+
+      - alert: QuorateBackupVerificationStopped
+        # systemd forgets a timer that is stopped and disabled, so this looks for its earlier samples.
+        expr: |
+          max without (state) (last_over_time(node_systemd_unit_state{name="quorate-verify.timer", state="active"}[7d]))
+          and on (instance) up
+          unless on (instance) node_systemd_unit_state{name="quorate-verify.timer", state="active"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} may no longer verify the backup archive. Check `systemctl status quorate-verify.timer` and the node exporter there."

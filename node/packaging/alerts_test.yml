@@ -250,19 +250,45 @@ tests:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: "a cannot check or remove its old backups, so the archive may grow. Its log has the cause." }
 
-  - name: a failed verification, until one succeeds
+  - name: a failed verification, during the next run and until one succeeds
     interval: 1m
     input_series:
-      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="failed"}', values: 0 1 1 0 }
-      - { series: 'node_systemd_unit_state{instance="b", name="quorate-verify.service", state="inactive"}', values: 1x3 }
-      - { series: 'node_systemd_unit_state{instance="b", name="web.service", state="failed"}', values: 1x3 }
+      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="failed"}', values: 0 1 1 0 0 0 0 }
+      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="inactive"}', values: 0 0 0 0 0 1 0 }
+      - { series: 'node_systemd_unit_state{instance="b", name="quorate-verify.service", state="inactive"}', values: 1 0x5 }
+      - { series: 'node_systemd_unit_state{instance="b", name="web.service", state="failed"}', values: 1x6 }
     alert_rule_test:
+      - { eval_time: 0m, alertname: QuorateBackupVerificationFailed }
       - eval_time: 1m
         alertname: QuorateBackupVerificationFailed
-        exp_alerts:
-          - exp_labels: { severity: critical, instance: a, name: quorate-verify.service, state: failed }
+        exp_alerts: &failed
+          - exp_labels: { severity: critical, instance: a, name: quorate-verify.service }
             exp_annotations: { summary: "The backup archive failed its verification on a. Run `journalctl -u quorate-verify` there." }
-      - { eval_time: 3m, alertname: QuorateBackupVerificationFailed }
+      - { eval_time: 4m, alertname: QuorateBackupVerificationFailed, exp_alerts: *failed }
+      - { eval_time: 5m, alertname: QuorateBackupVerificationFailed }
+      - { eval_time: 6m, alertname: QuorateBackupVerificationFailed }
+
+  # The timer stops on a, disappears on b, and runs on c. Host d is no longer a target.
+  - name: a timer that no longer runs
+    interval: 1m
+    input_series:
+      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.timer", state="active"}', values: 1x4 0x30 1 }
+      - { series: 'node_systemd_unit_state{instance="b", name="quorate-verify.timer", state="active"}', values: 1x4 stale _x30 1 }
+      - { series: 'node_systemd_unit_state{instance="c", name="quorate-verify.timer", state="active"}', values: 1x40 }
+      - { series: 'node_systemd_unit_state{instance="d", name="quorate-verify.timer", state="active"}', values: 1x4 stale }
+      - { series: 'up{job="node", instance="a"}', values: 1x40 }
+      - { series: 'up{job="node", instance="b"}', values: 1x40 }
+      - { series: 'up{job="node", instance="c"}', values: 1x40 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: QuorateBackupVerificationStopped }
+      - eval_time: 30m
+        alertname: QuorateBackupVerificationStopped
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, name: quorate-verify.timer }
+            exp_annotations: { summary: "a may no longer verify the backup archive. Check `systemctl status quorate-verify.timer` and the node exporter there." }
+          - exp_labels: { severity: warning, instance: b, name: quorate-verify.timer }
+            exp_annotations: { summary: "b may no longer verify the backup archive. Check `systemctl status quorate-verify.timer` and the node exporter there." }
+      - { eval_time: 38m, alertname: QuorateBackupVerificationStopped }
 
   # The certificate expires after 28 days and 5 minutes, and is renewed after 10 minutes.
   - name: a certificate in its last 28 days, until it is renewed

@@ -235,6 +235,7 @@ await s3 backups --request PUT
 follow "Describe the cluster"
 follow "Create the certificates"
 expect_error 'already exists' workstation 'quorate-certs init'
+expect_error 'only ASCII letters' workstation 'LC_ALL=C.UTF-8 quorate-certs client josé'
 follow "Configure the members"
 follow "Start the members"
 for name in "${HOSTS[@]}"; do
@@ -308,6 +309,18 @@ on m1 systemctl daemon-reload
 on m1 systemctl restart quorate-verify.timer
 await returns 1 'ALERTS{alertname="QuorateBackupVerificationFailed", alertstate="firing", instance="10.0.0.1:9100"}'
 on m1 journalctl --unit quorate-verify | grep -i corrupt >/dev/null || fail "the verification failed for another reason"
+
+step "the service reads an archive in the member's state directory, and one of another user"
+verify_in() {
+  on m2 sed -i "s|^ETCD_BACKUP_URL=.*|ETCD_BACKUP_URL=$1|" /etc/quorate.env
+  await on m2 systemctl start quorate-verify
+}
+on m2 sed -i 's|^ETCD_BACKUP_URL=.*|ETCD_BACKUP_URL=/var/lib/quorate/archive|' /etc/quorate.env
+on m2 systemctl restart quorate
+verify_in /var/lib/quorate/archive
+on m2 systemctl stop quorate
+on m2 sh -c 'cp -a /var/lib/quorate/archive /var/lib/archive && chown -R daemon: /var/lib/archive'
+verify_in /var/lib/archive
 
 expect_equal "sections that did not run" "$(ls "$DIR/blocks")" ''
 step passed
