@@ -33,7 +33,17 @@ client-timeout 8s
 client-failover off
 ";
 
-pub(crate) type Goal = fn(&Milestones) -> bool;
+/// The lines that free play adds, so that members can join.
+pub(crate) const FREE_PLAY: &str = "spare-machines 4\npublish-attributes on";
+
+type Goal = fn(&Milestones) -> bool;
+
+/// What the user must bring about.
+#[derive(Clone, Copy)]
+pub(crate) struct Task {
+    pub goal: Goal,
+    pub is_spoiled: Goal,
+}
 
 /// A starting plan and a goal.
 #[derive(Debug, Serialize)]
@@ -49,18 +59,31 @@ pub(crate) struct Lesson {
     /// When the user takes over.
     start: Micros,
     /// With a flaw, the user first shows its damage, and then replays the same actions without it.
-    pub flaw: Option<Flaw>,
+    flaw: Option<Flaw>,
     #[serde(skip)]
-    pub goal: Goal,
+    goal: Goal,
+    /// Whether the run has passed the point at which the goal or the damage must follow.
+    #[serde(skip)]
+    is_spoiled: Goal,
+}
+
+impl Lesson {
+    pub(crate) fn task(&self, is_flawed: bool) -> Task {
+        let goal = match &self.flaw {
+            Some(flaw) if is_flawed => flaw.damage,
+            Some(_) | None => self.goal,
+        };
+        Task { goal, is_spoiled: self.is_spoiled }
+    }
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct Flaw {
+struct Flaw {
     fix: Fix,
     /// The invariant that the damage violates. Without one, the damage is a milestone.
     breaks: Option<&'static str>,
     #[serde(skip)]
-    pub damage: Goal,
+    damage: Goal,
 }
 
 #[derive(Debug, Serialize)]
@@ -108,6 +131,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 0,
         flaw: None,
         goal: Milestones::has_replaced_crashed_leader,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "split-votes",
@@ -118,6 +142,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 7 * SECOND,
         flaw: None,
         goal: Milestones::had_split_vote,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "persistent-vote",
@@ -132,6 +157,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: SECOND,
         flaw: Flaw::breaks("election safety", Fix::Bug("restart-forgets-vote")),
         goal: Milestones::has_denied_vote_after_restart,
+        is_spoiled: |past| past.has_lost_member() || past.term_of(2) >= 2 || past.term_of(3) > 2,
     },
     Lesson {
         name: "log",
@@ -141,6 +167,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: Milestones::has_caught_up,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "conflicts",
@@ -150,6 +177,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: |past| past.count(Counter::Truncations) > 0,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "election-restriction",
@@ -165,6 +193,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: Flaw::breaks("state-machine safety", Fix::Bug("vote-ignores-log")),
         goal: Milestones::has_denied_vote,
+        is_spoiled: |past| past.has_lost_member() || past.has_led_after(2) || past.has_entry(3, 3),
     },
     Lesson {
         name: "figure-8",
@@ -184,6 +213,9 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 3 * SECOND,
         flaw: Flaw::breaks("state-machine safety", Fix::Bug("commit-older-term")),
         goal: Milestones::has_overwritten_majority,
+        is_spoiled: |past| {
+            past.has_lost_member() || past.commit_of(2) >= 3 || past.commit_of(3) >= 4
+        },
     },
     Lesson {
         name: "pre-vote",
@@ -193,6 +225,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: Flaw::causes(Milestones::was_disrupted, Fix::Replace("pre-vote off", "pre-vote on")),
         goal: Milestones::has_rejoined_after_pre_vote,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "reads",
@@ -202,6 +235,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: Flaw::breaks("linearizability", Fix::Bug("read-without-quorum")),
         goal: Milestones::has_ended_read_at_deposed_leader,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "retries",
@@ -217,6 +251,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
             ),
         ),
         goal: |past| past.count(Counter::Unknown) > 0 && past.count(Counter::TxnsNotTaken) > 0,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "snapshots",
@@ -227,6 +262,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: |past| past.count(Counter::SnapshotsInstalled) > 0,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "membership",
@@ -236,6 +272,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: Milestones::has_grown,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "revisions",
@@ -245,6 +282,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: |past| past.count(Counter::TxnsTaken) > 0 && past.count(Counter::TxnsNotTaken) > 0,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "watches",
@@ -254,6 +292,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: Milestones::has_resumed_watch,
+        is_spoiled: Milestones::has_lost_member,
     },
     Lesson {
         name: "leases",
@@ -263,6 +302,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: Milestones::has_expired_key,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "fencing",
@@ -272,5 +312,6 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 0,
         flaw: Flaw::breaks("fencing", Fix::Replace("unfenced-writes on", "unfenced-writes off")),
         goal: Milestones::was_fenced,
+        is_spoiled: |_| false,
     },
 ];

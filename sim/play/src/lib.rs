@@ -14,14 +14,15 @@
 mod golden;
 mod lessons;
 mod milestones;
+mod plans;
 mod session;
 mod wasm;
 
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
+use quorate_sim::base::violation::Invariant;
 use quorate_sim::plan::generator::Generated;
 use quorate_sim::plan::text::Parsed;
-use quorate_sim::run::Engine;
 use quorate_sim::search::bugs::has_planted_bugs;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -34,6 +35,14 @@ use session::Session;
 enum PageRequest {
     /// Lists the lessons and planted bugs.
     About,
+    /// Validates a user's text, and returns its plan in the current format.
+    Read {
+        text: String,
+        #[serde(default)]
+        link: bool,
+    },
+    /// Returns a plan without its actions after a time.
+    Truncate { plan: String, bug: Option<String>, at: Micros },
     /// Starts a plan, optionally with a planted bug or for a lesson. While that is `flawed`, its goal
     /// is the damage.
     Open {
@@ -48,7 +57,8 @@ enum PageRequest {
     /// Checks the client history so far.
     Check,
     /// Generates the plan for a seed and bug. The default seed is one that detects the bug.
-    Draw { seed: Option<u64>, bug: Option<String> },
+    /// JavaScript's numbers are too small for a seed.
+    Draw { seed: Option<String>, bug: Option<String> },
     /// Converts a golden transcript for display.
     Transcript { text: String },
 }
@@ -75,47 +85,49 @@ impl Playground {
                     origin => format!("{} Origin: {origin}.", bug.about()),
                 };
                 let bugs: Vec<_> = bugs.map(|bug| (bug.name(), about(bug), bug.file())).collect();
-                Ok(
-                    json!({ "cluster": lessons::CLUSTER, "lessons": lessons::LESSONS, "bugs": bugs }),
-                )
+                Ok(json!({
+                    "cluster": lessons::CLUSTER,
+                    "freePlay": lessons::FREE_PLAY,
+                    "lessons": lessons::LESSONS,
+                    "bugs": bugs,
+                    "invariants": Vec::from_iter(Invariant::ALL.iter().map(|it| it.name())),
+                }))
             }
-            PageRequest::Open { plan: text, bug, lesson, flawed } => {
-                // Lessons and clicks append lines, which may override settings.
-                let Parsed { plan, warnings, .. } =
-                    Parsed::lenient(&text).map_err(|error| error.to_string())?;
-                if plan.engine() != Engine::Raw {
-                    return Err("the playground has only the raw engine; remove the `engine` line"
-                        .to_owned());
-                }
+            PageRequest::Read { text, link } => {
+                let Parsed { plan, warnings, .. } = plans::read(&text, link)?;
+                Ok(json!({ "plan": plan.to_string(), "warnings": warnings }))
+            }
+            PageRequest::Truncate { plan, bug, at } => {
+                let mut plan = plans::compose(&plan)?;
+                plans::truncate(&mut plan, bug.as_deref().map(find_bug).transpose()?, at);
+                Ok(json!({ "plan": plan.to_string() }))
+            }
+            PageRequest::Open { plan, bug, lesson, flawed } => {
+                let plan = plans::compose(&plan)?;
+                let bug = bug.as_deref().map(find_bug).transpose()?;
                 let lesson = lesson.map(|name| lessons::find(&name)).transpose()?;
-                let goal = lesson.map(|lesson| match &lesson.flaw {
-                    Some(flaw) if flawed => flaw.damage,
-                    Some(_) | None => lesson.goal,
-                });
-                // Outside the page, a repeated setting or a line after the duration is an error.
-                let mut saved = plan.clone();
-                saved.remove_unreached();
                 let settings = &plan.settings;
                 let response = json!({
                     "members": settings.machines(),
                     "founders": settings.members,
                     "clients": settings.clients,
                     "streams": settings.has_peer_streams(),
-                    "saved": saved.to_string(),
-                    "warnings": warnings,
+                    "duration": settings.duration,
+                    "saved": plan.to_string(),
                 });
-                self.0 = Some(Session::new(plan, bug.as_deref().map(find_bug).transpose()?, goal));
+                self.0 = Some(Session::new(plan, bug, lesson.map(|it| it.task(flawed))));
                 Ok(response)
             }
             PageRequest::Run { to } => Ok(self.0.as_mut().ok_or_else(not_open)?.run(to)),
             PageRequest::Check => Ok(self.0.as_ref().ok_or_else(not_open)?.check_history()),
             PageRequest::Draw { seed, bug } => {
                 let bug = bug.as_deref().map(find_bug).transpose()?;
+                let invalid = |_| format!("a seed is a number from 0 to {}", u64::MAX);
+                let seed = seed.map(|text| text.trim().parse().map_err(invalid)).transpose()?;
                 let recorded = || bug?.seed();
                 let seed =
                     seed.or_else(recorded).ok_or("no failing seed is recorded for this bug")?;
-                let plan = Generated::new(seed, bug).plan.to_string();
-                Ok(json!({ "seed": seed, "plan": plan }))
+                Ok(json!({ "plan": Generated::new(seed, bug).plan.to_string() }))
             }
             PageRequest::Transcript { text } => Ok(golden::story(&text)),
         }

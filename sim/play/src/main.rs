@@ -25,15 +25,20 @@ const LOADER: &str = include_str!("../web/loader.js");
 const WORKER: &str = include_str!("../web/worker.js");
 const STYLES: [&str; 2] = [quorate_timeline::STYLE, include_str!("../web/play.css")];
 /// The scripts in execution order. They follow those of the timeline.
-const SCRIPTS: [&str; 10] = [
+const SCRIPTS: [&str; 15] = [
     include_str!("../web/plan.js"),
     include_str!("../web/cluster.js"),
+    include_str!("../web/actions.js"),
     include_str!("../web/state.js"),
     include_str!("../web/rules.js"),
     include_str!("../web/message.js"),
     include_str!("../web/play.js"),
+    include_str!("../web/verdict.js"),
+    include_str!("../web/opening.js"),
+    include_str!("../web/storage.js"),
     include_str!("../web/lessons.js"),
     include_str!("../web/chinese.js"),
+    include_str!("../web/chinese-events.js"),
     include_str!("../web/task.js"),
     include_str!("../web/start.js"),
 ];

@@ -23,6 +23,7 @@ pub(crate) struct Milestones {
     /// The cluster's revision when each member went down.
     down_since: BTreeMap<usize, i64>,
     earlier_states: Vec<RaftState>,
+    views: Vec<Look>,
     has_expired_key: bool,
     has_caught_up: bool,
     has_denied_vote: bool,
@@ -112,6 +113,7 @@ impl Milestones {
             self.events_at_resume.get_or_insert(counters.get(Counter::WatchEvents));
         }
         self.counters = counters.clone();
+        self.views = views.to_vec();
     }
 
     fn note_state_machines(&mut self, views: &[Look], states: &[RaftState]) {
@@ -184,7 +186,29 @@ impl Milestones {
 
     /// Returns whether a leader has crashed, and a later term has had a leader.
     pub(crate) fn has_replaced_crashed_leader(&self) -> bool {
-        self.crashed_term.is_some_and(|crashed| self.leaders.keys().any(|term| *term > crashed))
+        self.crashed_term.is_some_and(|crashed| self.has_led_after(crashed))
+    }
+
+    /// Returns whether a member was removed, or can never start again.
+    pub(crate) fn has_lost_member(&self) -> bool {
+        self.views.iter().any(|view| matches!(view.state, "gone" | "rejected"))
+    }
+
+    /// Returns the current term of a member. Like the page, this counts members from 1.
+    pub(crate) fn term_of(&self, member: usize) -> u64 {
+        self.views.get(member - 1).map_or(0, |view| view.term)
+    }
+
+    pub(crate) fn has_entry(&self, member: usize, index: u64) -> bool {
+        self.views.get(member - 1).is_some_and(|view| view.durable >= index)
+    }
+
+    pub(crate) fn has_led_after(&self, term: u64) -> bool {
+        self.leaders.keys().any(|led| *led > term)
+    }
+
+    pub(crate) fn commit_of(&self, member: usize) -> u64 {
+        self.views.get(member - 1).map_or(0, |view| view.commit)
     }
 
     pub(crate) fn has_expired_key(&self) -> bool {

@@ -17,7 +17,7 @@ use quorate_timeline::Story;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::lessons::Goal;
+use crate::lessons::Task;
 use crate::milestones::Milestones;
 
 /// A run in progress.
@@ -34,9 +34,10 @@ pub(crate) struct Session {
     states: Changes<RaftState>,
     timers: Changes<Option<ElectionTimer>>,
     milestones: Milestones,
-    goal: Option<Goal>,
-    /// When the lesson's goal was reached.
+    task: Option<Task>,
+    /// When the lesson's goal was reached, and since when it is out of reach.
     goal_reached_at: Option<Micros>,
+    spoiled_at: Option<Micros>,
 }
 
 /// One value per member, and the changes that the page has not received yet.
@@ -74,7 +75,7 @@ impl fmt::Debug for Session {
 
 impl Session {
     /// Creates a run that has not processed any event yet.
-    pub(crate) fn new(plan: Plan, bug: Option<Bug>, goal: Option<Goal>) -> Self {
+    pub(crate) fn new(plan: Plan, bug: Option<Bug>, task: Option<Task>) -> Self {
         let recorder = Recorder::default();
         let world = World::new(plan.clone(), bug, Some(recorder.reader()));
         Self {
@@ -87,8 +88,9 @@ impl Session {
             states: Changes::new(&plan),
             timers: Changes::new(&plan),
             milestones: Milestones::new(&plan),
-            goal,
+            task,
             goal_reached_at: None,
+            spoiled_at: None,
             plan,
             bug,
         }
@@ -116,6 +118,7 @@ impl Session {
         update["states"] = self.states.take();
         update["timers"] = self.timers.take();
         update["done"] = self.goal_reached_at.into();
+        update["spoiled"] = self.spoiled_at.into();
         if let Some(outcome) = &self.outcome {
             update["end"] = verdict(&self.plan, outcome);
             update["end"]["hash"] = format!("{:016x}", outcome.hash).into();
@@ -143,8 +146,12 @@ impl Session {
     }
 
     fn check_goal(&mut self) {
-        if self.goal_reached_at.is_none() && self.goal.is_some_and(|goal| goal(&self.milestones)) {
-            self.goal_reached_at = Some(self.now);
+        let Some(task) = self.task else { return };
+        if (task.goal)(&self.milestones) {
+            self.goal_reached_at.get_or_insert(self.now);
+        }
+        if (task.is_spoiled)(&self.milestones) {
+            self.spoiled_at.get_or_insert(self.now);
         }
     }
 
@@ -162,10 +169,15 @@ impl Session {
         if let Some(outcome) = &self.outcome {
             return verdict(&self.plan, outcome);
         }
-        let mut steps = Steps::new(World::new(self.plan.clone(), self.bug, None));
-        while steps.due().is_some_and(|due| due <= self.now) {
-            steps.step();
-        }
-        verdict(&self.plan, &steps.close_early())
+        verdict(&self.plan, &replay(&self.plan, self.bug, self.now).close_early())
     }
+}
+
+/// Runs a plan until time `to`, without events.
+pub(crate) fn replay(plan: &Plan, bug: Option<Bug>, to: Micros) -> Steps {
+    let mut steps = Steps::new(World::new(plan.clone(), bug, None));
+    while steps.due().is_some_and(|due| due <= to) {
+        steps.step();
+    }
+    steps
 }

@@ -1,5 +1,5 @@
 //! Runs the playground in a real browser: clicks reach each lesson's goal, the checkers pass, and
-//! the page displays the state of Figure 2 (`figure2.js`). The same for the page of a failed run (`timeline.js`).
+//! the page displays the state of Figure 2 (`figure2.js`) and keeps the user's work (`work.js`). The same for the page of a failed run (`timeline.js`).
 //!
 //! ```text
 //!   target/play/index.html + clicks.js --served on loopback--> headless Chromium --results--> here
@@ -42,8 +42,9 @@ fn lessons_are_done_by_clicks() {
         fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     assert!(page.len() < 2_000_000, "{} bytes are too many to load", page.len());
     let script = format!(
-        "<script>{}{}</script></body>",
+        "<script>{}{}{}</script></body>",
         include_str!("figure2.js"),
+        include_str!("work.js"),
         include_str!("clicks.js")
     );
     let results = results_of(&page.replace("</body>", &script));

@@ -73,6 +73,7 @@ async function doLesson(name, pause) {
     if (typeof step === "function") { await waitFor(step); continue; }
     if (!awaitsAction()) await goTo(clock.now + pause * 1e6);
     expect(`${name} is done too early`, isDone() || canFix(), false);
+    expect(`${name} is called impossible`, texts("#task .obstacle"), []);
     for (const key of step) await press(/^[nc]\d$/.test(key) ? key : `do-${key}`);
   }
   if (plan.flawed) {
@@ -80,13 +81,15 @@ async function doLesson(name, pause) {
     if (name === "figure-8") expect("the lost put has succeeded", lastOp.get(story.members).result, "ok");
     if (name === "fencing") expect("lock clients", $("clients").textContent.includes(`${say("lock client")} 1`), true);
     expect(`${name} is done with its flaw`, isDone(), false);
+    checkChinese();
     await press("fix");
   }
   await waitFor(isDone);
-  if (name === "watches") expect("watcher", new RegExp(`c2 → n1 ${say("watches")} → put k1=\\d+ r2`).test($("clients").textContent), true);
+  if (name === "watches") expect("watcher", new RegExp(`c2 → n1 ${say("watches")} → \\S+ k1=\\d+ r2`).test($("clients").textContent), true);
   const explanation = `${say("You were right.")}${say("Why")}: ${LESSON_WORDS[language][name].why}`;
   expect("explanation", $("task").textContent.includes(explanation), true);
   await end();
+  checkChinese();
   return { verdict: $("verdict").textContent, hash: told.end?.hash, plan: story.saved };
 }
 
@@ -109,14 +112,6 @@ async function tryAll() {
   expect("start over", `${plan.bug} ${plan.prediction}`, "restart-forgets-vote 0");
   run(false);
 
-  // An invalid plan leaves the run as it is.
-  await goTo(3e6);
-  const valid = planText();
-  await open(`${valid}falt oops`, plan);
-  expect("invalid plan", $("verdict").textContent.includes("falt") && planText() === valid, true);
-  await goTo(9e6);
-  expect("time after an invalid plan", clock.now, 9e6);
-
   // A planted bug shows itself at a moment of the run, and not only at its end.
   await open(usual("reads"));
   $("bug").value = "read-without-quorum";
@@ -136,7 +131,7 @@ async function tryAll() {
   await open(usual());
   await follow([[4, "c0", "Write"], [5, "c0", "Write"], [6, "c0", "Write"]]);
   await follow([[4.5, "c1", "Write"], [7, "c1", "Write"], [8, "c1", "Write"]]);
-  await open(planText());
+  await openText(story.saved);
   await follow([[9, "c2", "Write"]]);
   const numbers = [...planText().matchAll(/^op (\d+)/gm)].map(([, number]) => number);
   results.numbers = [numbers.length, new Set(numbers).size];
@@ -146,10 +141,13 @@ async function tryAll() {
     await openStored(name);
     if (!events.length) throw new Error(`${name} is empty`);
   }
+  await checkWork();
   return results;
 }
 
 (async () => {
+  // The tests of reloading use the page in a frame.
+  if (window !== top) return;
   while (!document.body.dataset.ready) await new Promise(done => setTimeout(done, 20));
   run(false);
   setLanguage("en");

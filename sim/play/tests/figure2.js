@@ -17,6 +17,8 @@ function displayedLog(member) {
   return [all(`#log-${member} .entry`).map(it => `${indexOf(it.parentNode)}@${it.firstChild.textContent}`).join(" "), ...markers];
 }
 
+const openPredicted = name => openLesson(name, { prediction: 0 });
+
 const displayedFunctions = () => all("#rule figure").map(figure => figure.ariaLabel);
 
 async function stepTo(name) {
@@ -25,7 +27,7 @@ async function stepTo(name) {
 }
 
 async function checkElection() {
-  await openLesson("elections");
+  await openPredicted("elections");
   const timeLeft = member => Math.round(1000 * parseFloat(card(member, ".timer b")));
   await goTo(1e6);
   const members = ["n1", "n2", "n3"], before = members.map(timeLeft);
@@ -51,7 +53,7 @@ async function checkElection() {
 }
 
 async function checkLogs() {
-  await openLesson("conflicts");
+  await openPredicted("conflicts");
   await follow([[4, "c0", "Write"], [4.05]]);
   expect("leader before the commit", displayedLog("n1"), ["1@1 2@2 3@2", 2, null, null]);
   expect("contents", texts("#log-n1 .entry small"), ["config", "no-op", "put k1"]);
@@ -66,7 +68,7 @@ async function checkLogs() {
   expect("follower after the commit", displayedLog("n2"), ["1@1 2@2 3@2", 3, 3, 4]);
   expect("state machine", card("n2", ".machine"), ["rev 2k1=1001 v1"]);
 
-  await openLesson("conflicts");
+  await openPredicted("conflicts");
   await follow([[4, "n1", "Isolate"], [4.2, "c0", "Write"], [4.5, "n2", "Force timeout"], [6]]);
   expect("conflicting entry", displayedLog("n1").slice(0, 2), ["1@1 2@2 3@2", 2]);
   await follow([[6, "n1", "Isolate"], [10]]);
@@ -76,14 +78,14 @@ async function checkLogs() {
 }
 
 async function checkMembership() {
-  await openLesson("membership");
+  await openPredicted("membership");
   await follow([[3, "n4", "Add to cluster"]]);
   for (const expected of ["learner", "joint", "voter"]) await waitFor(() => card("n4", ".name small")[0] === expected);
 }
 
 /// A deposed leader's heartbeat, selected in the timeline, is rejected for its term.
 async function checkStaleTerm() {
-  await openLesson("reads");
+  await openPredicted("reads");
   await follow([[4, "n1", "Isolate"], [12, "link-1-3", "Drop n3 → n1"],
     [12.1, "link-1-2", "Drop n2 → n1"], [12.2, "n1", "Isolate"], [16]]);
   select(events.findLast(event => event.text.startsWith("receive 1 -> 3 @2 Heartbeat ")));
@@ -97,8 +99,9 @@ async function checkPage() {
   const source = $("page").text;
   const said = [...source.matchAll(/\b(?:say|paragraph)\("([^"]+)"[,)]/g)].map(([, words]) => words);
   const labels = [{ member: 0 }, { client: 0 }].flatMap(actionsOf).map(([name]) => name);
-  const used = [...said, ...labels, ...all("[data-say]").map(it => it.dataset.say), ...all("#bug optgroup").map(it => it.label)];
-  expect("without Chinese", used.filter(words => !CHINESE[words]), []);
+  const used = [...said, ...labels, ...all("[data-say]").map(it => it.dataset.say), ...all("#bug optgroup").map(it => it.label),
+    ...all("[data-label]").map(it => it.dataset.label), ...about.invariants, ...Object.values(RULES).map(([section]) => section)];
+  expect("without Chinese", used.filter(words => inChinese(words) === words && !/^(§|Quorate$)/.test(words)), []);
   for (const { name } of about.lessons) {
     await openLesson(name);
     const isCutOff = panel => panel.scrollHeight > panel.clientHeight + 1 || panel.getBoundingClientRect().bottom > innerHeight;
@@ -106,23 +109,27 @@ async function checkPage() {
   }
 }
 
+async function visit(hash) {
+  history.replaceState(null, "", `/${hash}`);
+  await openAddress();
+  run(false);
+  return $("lesson").value;
+}
+
 async function checkLinks() {
-  const visit = async hash => {
-    history.replaceState(null, "", `/${hash}`);
-    await openLink();
-    return $("lesson").value;
-  };
   expect("lesson link", await visit("#lesson=figure-8"), "figure-8");
   expect("later visit", await visit(""), "figure-8");
-  const text = planText();
-  expect("shared link", [await visit(new URL(await linkOf(text)).hash), plan.base], ["", text]);
+  const { saved } = story;
+  expect("shared link", [await visit(new URL(await linkOf(saved)).hash), story.saved, plan.bug], ["", saved, "commit-older-term"]);
 
-  const saved = "quorate plan 3\nvalue-cache off\n";
-  expect("link in format 3", [await visit(new URL(await linkOf(saved)).hash), plan.base], ["", saved]);
+  const old = "quorate plan 3\nvalue-cache off\nduration 9s\nduration 5s\n";
+  expect("link in format 3", [await visit(new URL(await linkOf(old)).hash), story.duration], ["", 5e6]);
   const { textContent, offsetHeight } = $("warnings");
   expect("visible warning", textContent.includes("value-cache no longer exists") && offsetHeight > 0, true);
   await visit("#lesson=elections");
   expect("warnings of a lesson", $("warnings").offsetHeight, 0);
+  await visit(new URL(await linkOf("#".repeat(9 << 20))).hash);
+  expect("huge link", $("verdict").textContent.includes("too large"), true);
 }
 
 /// Returns the location and text of the displayed source excerpts.

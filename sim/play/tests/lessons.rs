@@ -140,13 +140,30 @@ fn a_saved_link_in_format_2_still_opens() {
         ("fencing", "seed 34; members 1; lock-clients 2; unfenced 1; duration 20s"),
     ] {
         let plan = format!("{cluster} {lines}").replace("; ", "\n");
-        let request = json!({"open": {"plan": plan, "lesson": lesson}});
+        let request = json!({"read": {"text": plan, "link": true}});
         let opened = send(&mut Playground::default(), &request);
         assert_eq!(opened["error"], Value::Null, "{lesson}");
         assert!(
             opened["warnings"].to_string().contains("value-cache no longer exists"),
             "{lesson}"
         );
-        assert!(opened["saved"].as_str().is_some_and(|it| it.starts_with("quorate plan 4\n")));
+        assert!(opened["plan"].as_str().is_some_and(|it| it.starts_with("quorate plan 4\n")));
     }
+}
+
+#[test]
+fn only_a_link_of_an_earlier_release_may_have_invalid_lines() {
+    let lines = "duration 600s\nfault 1 at 9s for 1s crash 1\nduration 5s";
+    for (format, link, is_valid) in [(3, true, true), (3, false, false), (4, true, false)] {
+        let text = format!("quorate plan {format}\n{lines}");
+        let read = send(&mut Playground::default(), &json!({"read": {"text": text, "link": link}}));
+        assert_eq!(read["error"].is_null(), is_valid, "{format}: {read}");
+    }
+}
+
+#[test]
+fn a_click_cannot_make_a_plan_that_the_simulator_rejects() {
+    let plan = "quorate plan 4\nmembers 1\nfault 1001 at 1s for 1s wipe 1";
+    let opened = send(&mut Playground::default(), &json!({"open": {"plan": plan}}));
+    assert!(opened["error"].to_string().contains("only a minority"), "{opened}");
 }

@@ -51,7 +51,7 @@ function showRule(event) {
 
 function ruleText(rule) {
   const [section, english, chinese] = RULES[rule];
-  return make("p", { className: "rule" }, language === "zh" ? chinese : english, " ", make("cite", {}, `(${section})`));
+  return make("p", { className: "rule" }, language === "zh" ? chinese : english, " ", make("cite", {}, `(${say(section)})`));
 }
 
 function excerpt({ name, path, line, code }) {

@@ -1,10 +1,10 @@
 // ---- The plan -------------------------------------------------------------------------------------
 
 /// A run is its plan: a beginning, and what somebody has clicked since. Each click is a fault, the end of one, a
-/// request of a client, or a setting.
-const plan = { base: "", clicks: [], bug: null, lesson: null };
+/// request of a client, or a setting. In free play, the first also has the beginning without its later actions.
+const plan = { base: "", warnings: [], clicks: [], bug: null, lesson: null };
 /// The progress of a lesson is part of `plan` too. `flawed` is whether its flaw is still to be fixed.
-const NO_PROGRESS = { flawed: false, prediction: null, hasSeenDamage: false };
+const NO_PROGRESS = { flawed: false, prediction: null, hasSeenDamage: false, isDone: false };
 /// Until somebody ends it.
 const OPEN_END = "3600s";
 /// What clicks add is numbered from here.
@@ -19,7 +19,7 @@ function planText() {
     if (click.request) return `op ${click.id} client ${click.client} think ${click.think}us ${click.request}`;
     return click.setting ?? "";
   });
-  const text = `${plan.base.trimEnd()}\n${lines.filter(Boolean).join("\n")}\n`;
+  const text = `${(plan.clicks[0]?.base ?? plan.base).trimEnd()}\n${lines.filter(Boolean).join("\n")}\n`;
   const end = (text, { ends, at }) => text.replace(faultLine(ends.id), (_, start) => `${start}${at - ends.begin}us`);
   return plan.clicks.filter(click => click.ends).reduce(end, text);
 }
@@ -48,7 +48,30 @@ function freeSince(client) {
   return Math.max(last?.end ?? 0, ...asked, 0);
 }
 
-// ---- Links that hold a plan -----------------------------------------------------------------------
+// ---- Files and links that hold a plan -------------------------------------------------------------
+
+/// The simulator's limit for a file.
+const MAX_PLAN_BYTES = 8 << 20;
+
+/// The plan as a file. Its last line is the command that replays it.
+const planFile = () => `${story.saved}# make sim PLAN=my.plan ENGINE=raw${plan.bug ? ` BUG=${plan.bug}` : ""}\n`;
+
+/// A plan runs with the bug in its replay command. Without one, it keeps the bug that the user has chosen.
+function bugOfPlan(text) {
+  const [command] = /^#.*\bmake sim\b.*/m.exec(text) ?? [];
+  if (!command) return plan.lesson ? null : plan.bug;
+  return /\bBUG=(\S+)/.exec(command)?.[1] ?? null;
+}
+
+/// Reads UTF-8, or UTF-16 with a byte-order mark, as the simulator does.
+async function textOfFile(file) {
+  if (file.size > MAX_PLAN_BYTES) throw new Error("the plan exceeds the limit of 8 MiB");
+  const reader = new FileReader();
+  await new Promise(done => { reader.onloadend = done; reader.readAsText(file); });
+  if (reader.error) throw reader.error;
+  if (reader.result.includes("\ufffd")) throw new Error("the file is not valid UTF-8");
+  return reader.result;
+}
 
 const fromBase64 = text => Uint8Array.from(atob(text), letter => letter.charCodeAt(0));
 
@@ -61,5 +84,12 @@ async function linkOf(text) {
 
 async function planOf(packed) {
   const bytes = fromBase64(packed.replace(/-/g, "+").replace(/_/g, "/"));
-  return new TextDecoder().decode(await through(new DecompressionStream("deflate-raw"), bytes));
+  let left = MAX_PLAN_BYTES;
+  const limit = new TransformStream({
+    transform(chunk, next) {
+      left -= chunk.length;
+      if (left < 0) next.error(new Error("too large")); else next.enqueue(chunk);
+    },
+  });
+  return new Response(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("deflate-raw")).pipeThrough(limit)).text();
 }

@@ -18,10 +18,10 @@ const ask = question => new Promise(answered => {
 const AHEAD = 1000000;
 shortest = 8000000;
 const JUDGED_EVERY = 2000000;
-const clock = { now: 0, computed: 0, runs: false, over: false, busy: false, last: 0 };
+const clock = { now: 0, computed: 0, runs: false, over: false, busy: false, isRestarting: false, last: 0 };
 /// All that was told of the run, and how much of it is shown.
 const nothing = () => ({ kinds: [], events: [], looks: [], states: [], timers: [], spans: [], faults: [],
-  shown: 0, replayed: {}, done: null, end: null });
+  shown: 0, replayed: {}, done: null, spoiled: null, end: null });
 let told = nothing();
 /// What the checkers found, and when it could be seen.
 let found = null;
@@ -29,23 +29,29 @@ let checkedOps = 0;
 
 const reopen = () => ask({ open: { plan: planText(), bug: plan.bug, lesson: plan.lesson, flawed: plan.flawed } });
 
-/// Runs the plan from its beginning, and shows it as of a time. Only one thing at a time is asked of the worker.
-async function restart(now) {
-  clock.busy = true;
+/// Applies a change to the plan, runs it from its beginning, and shows it as of a time. Only one thing at a time is
+/// asked of the worker. Returns the error of an invalid plan, which leaves the current run as it is.
+async function restart(change, now) {
+  await idle();
+  clock.busy = clock.isRestarting = true;
+  const previous = { ...plan };
+  Object.assign(plan, change);
   const opened = await reopen();
   if (opened.error) {
-    clock.busy = false;
+    Object.assign(plan, previous);
+    clock.busy = clock.isRestarting = false;
     return complain(opened.error);
   }
-  Object.assign(story, opened, { verdict: null, explanation: null, plan: planText() });
-  $("warnings").textContent = opened.warnings.join("\n");
+  reopenVerdict();
+  document.body.classList.remove("transcript");
+  Object.assign(story, opened, { plan: planText() });
   told = nothing();
-  [found, checkedOps, flights, clock.over, clock.computed] = [null, 0, [], false, 0];
+  [found, checkedOps, flights, clock.computed] = [null, 0, [], 0];
   await compute(now + AHEAD);
-  showAt(now);
+  clock.isRestarting = false;
+  showAt(Math.min(now, clock.computed));
   clock.busy = false;
-  $("plan").value = planText();
-  $("share").textContent = say("Copy link");
+  showPlan();
 }
 
 /// Takes the run on to a time. If an assertion ends it, it is run again up to right before that.
@@ -65,7 +71,7 @@ async function compute(to) {
 function takeIn(news) {
   const first = told.events.length;
   for (const list of ["events", "looks", "states", "timers"]) news[list].forEach(row => told[list].push(row));
-  [told.kinds, told.spans, told.faults, told.done] = [news.kinds, news.spans, news.faults, news.done];
+  [told.kinds, told.spans, told.faults, told.done, told.spoiled] = [news.kinds, news.spans, news.faults, news.done, news.spoiled];
   clock.computed = news.now;
   if (news.end) told.end = news.end;
   news.events.forEach(([at, lane, kind, , , cause, details], place) => {
@@ -83,6 +89,7 @@ function takeIn(news) {
 function showAt(now) {
   const rewinds = now < clock.now || !told.shown;
   if (rewinds) {
+    chipsShown = "";
     const hidden = new Map(kinds.map(kind => [kind.name, kind.shown]));
     forget();
     [told.shown, told.replayed] = [0, { looks: 0, states: 0, timers: 0 }];
@@ -103,6 +110,11 @@ function showAt(now) {
     told.replayed[list] = upTo(told[list], from, change => change[0]);
     for (const [, member, value] of told[list].slice(from, told.replayed[list])) current[member] = value;
   }
+  // A spare machine has no lane until it is added.
+  looks.forEach((look, member) => {
+    const lane = laneOf.get(member), isSpare = look.state === "reserve";
+    if (isSpare !== Boolean(lane.isSpare)) Object.assign(lane, { isSpare, shown: !isSpare });
+  });
   const past = list => list.filter(thing => thing[1] <= now).map(thing => thing.with(2, Math.min(thing[2], now)));
   [story.spans, story.faults] = [past(told.spans), past(told.faults)];
   if (found) takeRecords(found.ops.filter(op => opOf.get(op.op)?.end));
@@ -125,7 +137,7 @@ function showAt(now) {
 /// The buttons that filter events, when there are others than before.
 let chipsShown = "";
 function showChips() {
-  const state = `${kinds.map(kind => kind.name)} ${lanes.length}`;
+  const state = `${kinds.map(kind => kind.name)} ${lanes.map(lane => lane.shown)} ${say("Lanes")}`;
   if (state !== chipsShown) chips();
   chipsShown = state;
 }
@@ -136,7 +148,9 @@ function showTime() {
   $("time").value = clock.now;
   $("run").textContent = clock.runs ? "❚❚" : "▶";
   $("undo").disabled = !plan.clicks.length;
-  $("end").disabled = clock.over || plan.clicks.some(click => click.setting?.startsWith("duration"));
+  for (const id of ["before", "run", "after", "next-message", "time"]) $(id).disabled = awaitsPrediction();
+  $("end").disabled = !canAct();
+  showActions();
   showTask();
 }
 
@@ -181,13 +195,13 @@ async function idle() {
 }
 
 function run(on) {
-  clock.runs = on && !clock.over;
+  clock.runs = on && !clock.over && !awaitsPrediction();
   showTime();
 }
 
 /// Goes to a time, which may lie ahead. A transcript has none.
 async function goTo(time, ahead = AHEAD) {
-  if (document.body.classList.contains("transcript")) return;
+  if (isTranscript() || awaitsPrediction()) return;
   run(false);
   await idle();
   clock.busy = true;
@@ -195,12 +209,6 @@ async function goTo(time, ahead = AHEAD) {
   if (time < clock.now) reopenVerdict();
   showAt(Math.min(time, clock.computed));
   clock.busy = false;
-}
-
-function reopenVerdict() {
-  [clock.over, story.verdict, story.explanation] = [false, null, null];
-  takeVerdict(null);
-  $("verdict").textContent = "";
 }
 
 /// The time of the next or last event of those that are shown in the lanes.
@@ -213,137 +221,47 @@ function eventBeside(by) {
 
 // ---- Clicks ---------------------------------------------------------------------------------------
 
+/// After the plan's duration, all faults have ended, and the run only checks the recovery.
+const canAct = () => !clock.over && !awaitsPrediction() && clock.now < story.duration;
+
 /// Does something now. What was done later, if somebody has gone back in time, is not done any more.
 async function act(action) {
   await idle();
-  const at = Math.ceil(clock.now) + 1, wasWaiting = awaitsAction() && !awaitsPrediction();
+  if (!canAct()) return;
+  const at = Math.ceil(clock.now) + 1, wasWaiting = awaitsAction();
   const open = action.fault && !action.lasts && openFault(action.fault);
-  const click = { at, ...action };
+  const click = { at, ...action }, earlier = plan.clicks.filter(click => click.at <= clock.now);
   if (open) Object.assign(click, { fault: undefined, ends: open });
   else if (!action.setting) click.id = nextId();
   if (action.request) {
     const free = freeSince(action.client);
     click.think = free === null ? 0 : at - free;
   }
-  plan.clicks = [...plan.clicks.filter(click => click.at <= clock.now), click];
-  reopenVerdict();
-  await restart(at);
+  if (!earlier.length && !plan.lesson) {
+    clock.busy = true;
+    click.base = (await ask({ truncate: { plan: plan.base, bug: plan.bug, at: at - 1 } })).plan;
+    clock.busy = false;
+  }
+  if (await restart({ clicks: [...earlier, click] }, at)) return;
   if (wasWaiting) run(true);
+  if (!clock.runs && action.campaigner !== undefined) await goToCampaign(action.campaigner);
 }
+
+/// A forced timeout takes effect at the member's next tick, which a paused run would not reach.
+function goToCampaign(member) {
+  const isRequest = ({ from, sent, kind }) => from === member && sent >= clock.now && /^(PreVote|RequestVote)$/.test(kinds[kind].name);
+  return goTo(Math.min(flights.find(isRequest)?.sent ?? Infinity, clock.now + CAMPAIGN_WAIT));
+}
+const CAMPAIGN_WAIT = 100000;
 
 async function undo() {
   await idle();
-  const last = plan.clicks.pop();
-  if (!last) return;
-  reopenVerdict();
-  await restart(Math.min(clock.now, last.at));
+  const last = plan.clicks.at(-1);
+  if (last && !isTranscript()) await restart({ clicks: plan.clicks.slice(0, -1) }, Math.min(clock.now, last.at));
 }
 
 async function endFaults() {
+  await idle();
   await act({ setting: `duration ${Math.ceil(clock.now) + 1}us` });
   run(true);
-}
-
-/// Rewrites a checker's verdict with the page's keys and times, and without the numbers of operations and rules.
-const inPageWords = what => what.replace(/^(illegal|K\d): /, "").replace(/operation \d+ \(/g, "a request (")
-  .replace(/"k0(\d)"/g, "k$1").replace(/(\d+) to (\d+) us\b/g, "$1 us to $2 us")
-  .replace(/\b(\d+) ?us\b/g, (_, micros) => `${(micros / 1e6).toFixed(3)} s`);
-
-function conclude(end) {
-  clock.over = true;
-  takeRecords(end.ops);
-  takeVerdict(end.verdict && { ...end.verdict, what: inPageWords(end.verdict.what) });
-  run(false);
-  Object.assign(story, { explanation: end.explanation });
-  showActions();
-  const hash = end.hash ? `${say("run hash")} ${end.hash}` : "";
-  tellVerdict(hash);
-  $("verdict").classList.toggle("bad", Boolean(end.verdict));
-  if (end.verdict && verdictSpan) showVerdict();
-  select(null); // So that the explanation is seen.
-}
-
-function complain(words) {
-  $("verdict").className = "bad";
-  $("verdict").textContent = words;
-}
-
-// ---- Opening --------------------------------------------------------------------------------------
-
-let about = null, library = null;
-
-/// Returns the error of an invalid plan, which leaves the current run as it is.
-async function open(base, { bug = null, lesson = null, start = 0, ...progress } = {}) {
-  run(false);
-  await idle();
-  clock.busy = true;
-  const { error } = await ask({ open: { plan: base, bug } });
-  clock.busy = false;
-  if (error) {
-    complain(error);
-    return error;
-  }
-  Object.assign(plan, NO_PROGRESS, progress, { base, clicks: [], bug, lesson });
-  told = nothing();
-  $("lesson").value = lesson ?? "";
-  reopenVerdict();
-  chosen = { member: 0 };
-  document.body.classList.remove("transcript");
-  view = { from: 0, to: shortest };
-  await restart(start);
-  describe(null);
-}
-
-const usual = (lesson = null) => `${about.cluster}${about.lessons.find(each => each.name === lesson)?.plan ?? ""}\n`;
-
-/// Somebody who opens a plan asks as a further client: those that it has are busy.
-function withOneMoreClient(text) {
-  // A plan omits the default of three clients.
-  if (!/^clients /m.test(text)) return `${text}clients 4\n`;
-  return text.replace(/^clients (\d+)$/m, (_, clients) => `clients ${Math.min(Number(clients) + 1, 32)}`);
-}
-
-/// A golden transcript has no run behind it: it is shown as it is.
-async function openTranscript(text) {
-  run(false);
-  await idle();
-  plan.clicks = [];
-  $("warnings").textContent = "";
-  const recorded = await ask({ transcript: { text } });
-  // A transcript does not say when members start.
-  const spans = recorded.spans.filter(([, , , , role]) => role !== "down");
-  Object.assign(story, { members: recorded.members, clients: 0, verdict: null, explanation: null, plan: text, spans,
-    faults: recorded.faults, end: recorded.now });
-  told = nothing();
-  [clock.now, clock.computed, clock.over, told.end, looks, flights] = [recorded.now, recorded.now, true, {}, [], []];
-  forget();
-  takeKinds(recorded.kinds);
-  takeEvents(recorded.events);
-  $("verdict").textContent = "";
-  document.body.classList.add("transcript");
-  [chips, filter, showAll, showCluster, showTime].forEach(step => step());
-  describe(null);
-}
-
-/// A value that outlives the page, unless the browser blocks storage.
-const remembered = key => ({
-  get() { try { return localStorage.getItem(key); } catch { return null; } },
-  set(value) { try { localStorage.setItem(key, value); } catch { /* See above. */ } },
-});
-/// The lesson that was last opened, or "" for free play.
-const lastLesson = remembered("quorate-lesson");
-
-/// Removes a plan from the address, or a reload would return to it.
-function forgetLink() {
-  if (location.hash.includes("plan=")) history.replaceState(null, "", location.href.split("#")[0]);
-}
-
-async function openLink() {
-  const asked = new URLSearchParams(location.hash.slice(1));
-  const lesson = asked.get("lesson") ?? lastLesson.get() ?? about.lessons[0].name;
-  const linked = asked.has("plan") ? await planOf(asked.get("plan")).catch(() => null) : undefined;
-  const error = linked && await open(linked, { bug: asked.get("bug") });
-  if (linked && !error) return;
-  await openLesson(about.lessons.some(each => each.name === lesson) ? lesson : "");
-  if (linked !== undefined) complain([say("The link does not contain a valid plan"), error].filter(Boolean).join(": "));
 }

@@ -2,20 +2,19 @@
 
 const lastLanguage = remembered("quorate-language");
 let language = (lastLanguage.get() ?? navigator.language ?? "").startsWith("zh") ? "zh" : "en";
-say = words => language === "zh" ? CHINESE[words] ?? words : words;
+say = words => language === "zh" ? inChinese(words) : words;
 
 function speak() {
   document.documentElement.lang = language;
+  document.title = say("Quorate playground");
   $("language").textContent = language === "zh" ? "English" : "中文";
   document.querySelectorAll("[data-say]").forEach(element => element.textContent = say(element.dataset.say));
-  const lessons = about.lessons.map(({ name }, place) =>
-    make("option", { value: name, textContent: `${place + 1}. ${LESSON_WORDS[language][name].title}` }));
-  $("lesson").replaceChildren(make("option", { value: "", textContent: say("Free play") }), ...lessons);
-  $("lesson").value = plan.lesson ?? "";
+  document.querySelectorAll("[data-label]").forEach(element => element.ariaLabel = say(element.dataset.label));
   $("bug").replaceChildren(make("option", { value: "", textContent: "–" }), ...bugGroups());
   taskShown = "";
-  showTask();
-  if (looks.length) showCluster();
+  showLessonNames();
+  if (!plan.base && !isTranscript()) return;
+  [announce, showTask, showCluster, chips, filter].forEach(step => step());
   describe(selected);
 }
 
@@ -29,60 +28,31 @@ function bugGroups() {
   return topics.map(topic => group(say(topic), about.bugs.filter(bug => topicOf(bug) === topic).map(([name]) => name).sort()));
 }
 
-async function setBug(bug) {
-  await idle();
-  plan.bug = bug;
-  reopenVerdict();
-  await restart(clock.now);
-}
+const setBug = bug => restart({ bug }, clock.now);
 
-function savePlan() {
-  const replay = `# make sim PLAN=my.plan ENGINE=raw${plan.bug ? ` BUG=${plan.bug}` : ""}\n`;
-  make("a", { download: "my.plan", href: URL.createObjectURL(new Blob([story.saved, replay])) }).click();
-}
-
-/// A plan that this page has saved names its bug, if it has one. Any other runs with the active one.
-function bugOfPlan(text) {
-  const replay = /^# make sim PLAN=my\.plan ENGINE=raw(?: BUG=(\S+))?/m.exec(text);
-  return replay ? replay[1] ?? null : plan.bug;
-}
-
-async function openStored(name) {
-  if (library.transcripts[name]) return openTranscript(library.transcripts[name]);
-  if (library.plans[name]) await open(withOneMoreClient(library.plans[name]), { bug: $("bug").value || null });
-}
-
-async function drawSeed(seed) {
-  const bug = $("bug").value || null;
-  const drawn = await ask({ draw: { seed, bug } });
-  if (drawn.error) return complain(drawn.error);
-  await open(withOneMoreClient(drawn.plan), { bug });
-}
-
-/// What has been opened runs at once, unless it waits for a prediction.
-const begin = async opened => { if (!await opened) runUnlessWaiting(); };
-$("lesson").onchange = () => begin(openLesson($("lesson").value));
-$("language").onclick = () => { language = language === "zh" ? "en" : "zh"; lastLanguage.set(language); speak(); };
-$("by-seed").onsubmit = submitted => { submitted.preventDefault(); begin(drawSeed(Number($("seed").value))); };
-$("stored").onchange = () => begin(openStored($("stored").value));
-$("bug").onchange = () => setBug($("bug").value || null);
-$("active-bug").onclick = () => setBug(null);
-$("drop").onclick = dropMessage;
-$("hint").onclick = () => { if ($("bug").value) begin(drawSeed(null)); };
-$("file").onchange = async () => {
-  const text = await $("file").files[0]?.text();
-  $("file").value = ""; // The same file can be chosen again.
-  if (text !== undefined) await begin(open(text, { bug: bugOfPlan(text) }));
-};
-$("apply").onclick = () => begin(open($("plan").value, plan));
-$("save").onclick = savePlan;
-$("share").onclick = async () => {
-  const link = await linkOf(planText());
-  history.replaceState(null, "", link);
+async function copyLink() {
+  const link = await linkOf(story.saved);
+  Object.assign($("link"), { value: link, hidden: false }).select();
   // A page that was opened from a file may not write there.
   await navigator.clipboard?.writeText(link).catch(() => {});
-  $("share").textContent = say("The link is in the address bar");
+}
+
+$("lesson").onchange = () => resumeLesson($("lesson").value);
+$("language").onclick = () => { language = language === "zh" ? "en" : "zh"; lastLanguage.set(language); speak(); };
+$("by-seed").onsubmit = submitted => { submitted.preventDefault(); return begin(openSeed($("seed").value)); };
+$("stored").onchange = () => $("stored").value && begin(openStored($("stored").value));
+$("bug").onchange = () => isTranscript() || setBug($("bug").value || null);
+$("active-bug").onclick = () => setBug(null);
+$("drop").onclick = dropMessage;
+$("hint").onclick = () => $("bug").value ? begin(openSeed(null)) : complain("Choose a planted bug first");
+$("file").onchange = async () => {
+  const [file] = $("file").files;
+  if (file) await begin(openFile(file));
+  $("file").value = ""; // The same file can be chosen again.
 };
+$("apply").onclick = () => begin(openText($("plan").value));
+$("save").onclick = () => make("a", { download: "my.plan", href: URL.createObjectURL(new Blob([planFile()])) }).click();
+$("share").onclick = copyLink;
 $("run").onclick = () => run(!clock.runs);
 $("before").onclick = () => goTo(eventBeside(-1));
 $("after").onclick = () => goTo(eventBeside(1));
@@ -92,17 +62,28 @@ $("undo").onclick = undo;
 $("end").onclick = endFaults;
 Object.assign(keys, { " ": () => run(!clock.runs), ".": () => $("after").click(), ",": () => $("before").click(), m: nextMessage });
 addEventListener("keydown", press => {
-  if (!press.ctrlKey || press.key !== "z" || press.target.matches("input, textarea")) return;
+  if (press.key === "Escape") $("more").open = false;
+  if (!press.ctrlKey || press.key !== "z" || press.target.matches("input:not([type=range]), textarea")) return;
   press.preventDefault();
   undo();
 });
 // A button that kept the focus after a mouse click would take the next Space.
 addEventListener("click", click => { if (click.detail && document.activeElement.matches("button, summary")) document.activeElement.blur(); });
+// So would a list. With the keyboard, each arrow key is a change, so the focus must stay.
+let isPointing = false;
+addEventListener("keydown", () => isPointing = false);
+addEventListener("change", ({ target }) => { if (isPointing && target.matches("select")) target.blur(); });
+addEventListener("pointerdown", ({ target }) => {
+  isPointing = true;
+  if (!$("more").contains(target)) $("more").open = false;
+});
 // Whoever points at the past wants it to stand still.
 for (const part of [picture, overview, list]) part.addEventListener("pointerdown", () => run(false));
 // Drawing can change the size again, which an observer must not do itself.
 new ResizeObserver(() => requestAnimationFrame(() => { if (looks.length) showCluster(); })).observe(cluster);
-addEventListener("hashchange", () => begin(openLink()));
+// The cards have the colors of their terms.
+colourScheme.addEventListener("change", () => { if (looks.length) showCluster(); });
+addEventListener("hashchange", openAddress);
 
 (async () => {
   worker.postMessage({ program: await unpack("core") });
@@ -110,8 +91,9 @@ addEventListener("hashchange", () => begin(openLink()));
   about = await ask({ about: null });
   $("stored").append(make("option", { value: "", textContent: "–" }),
     group("traces/regressions", Object.keys(library.plans)), group("traces", Object.keys(library.transcripts)));
+  $("lesson").append(...["", ...about.lessons.map(({ name }) => name)].map(value => make("option", { value })));
   speak();
-  await begin(openLink());
+  await openAddress();
   requestAnimationFrame(frame);
   document.body.dataset.ready = "yes";
 })();

@@ -63,7 +63,7 @@ function showLogs() {
     const wasUp = ([at, other, look]) => other === member && at <= clock.now && isUp(look);
     const committed = commit ?? told.looks.findLast(wasUp)?.[2].commit;
     return { member, look, committed, compacted, byIndex, last: entries.at(-1)?.[0] ?? 0, commit, match, next };
-  }).filter(({ look }) => !["reserve", "gone"].includes(look.state));
+  }).filter(({ look }) => !isAbsent(look));
   const marked = logs.flatMap(log => [log.last, log.commit, log.match, log.next]).filter(Boolean);
   const table = $("log-table");
   for (let count = MAX_COLUMNS; count >= MIN_COLUMNS; count--) {

@@ -1,12 +1,14 @@
 // ---- The lesson: a prediction, the task, and the explanation --------------------------------------
 
 let isHintOpen = false;
+/// How long a lesson's result may take after the point of no return, and after the last action of a replay.
+const RESULT_WAIT = 2e6, REPLAY_WAIT = 20e6;
 
-const currentLesson = () => about?.lessons.find(lesson => lesson.name === plan.lesson);
+const currentLesson = () => about && !isTranscript() ? lessonNamed(plan.lesson) : undefined;
 const awaitsPrediction = () => currentLesson() !== undefined && plan.prediction === null;
 /// In Figure 8, a client already waits, and its request would time out while the user reads.
 const awaitsAction = () => plan.lesson === "figure-8" && !plan.clicks.length;
-const runUnlessWaiting = () => run(!awaitsPrediction() && !awaitsAction());
+const runUnlessWaiting = () => run(!awaitsAction());
 const paragraph = (label, ...text) => make("p", {}, ...label ? [make("b", {}, `${say(label)}: `)] : [], ...text);
 
 function taskButton(key, label, onclick) {
@@ -15,71 +17,71 @@ function taskButton(key, label, onclick) {
   return button;
 }
 
-function openLesson(name) {
-  lastLesson.set(name);
-  isHintOpen = false;
-  forgetLink();
-  const { flaw, start } = about.lessons.find(lesson => lesson.name === name) ?? {};
-  return open(usual(name), { lesson: name || null, bug: flaw?.fix.bug, flawed: Boolean(flaw), start });
+const startOver = () => begin(openLesson(plan.lesson ?? "", { prediction: plan.isDone ? null : plan.prediction }));
+const startOverButton = () => taskButton("start-over", say("Start over"), startOver);
+
+/// Says why the lesson cannot be finished, where that is known.
+function obstacle(lesson) {
+  if (plan.isDone || (plan.flawed && plan.hasSeenDamage)) return null;
+  if (plan.flawed && lesson.flaw.fix.bug && plan.bug !== lesson.flaw.fix.bug) return "This lesson needs its planted bug.";
+  if (clock.over) return "The run has ended without the lesson's result.";
+  if (told.spoiled !== null && clock.now >= told.spoiled + RESULT_WAIT) return "After these steps, the task can no longer be done.";
+  const isReplayOver = plan.hasSeenDamage && clock.now > plan.clicks.at(-1)?.at + REPLAY_WAIT;
+  return isReplayOver ? "With the fix, your actions do not lead to the lesson's result." : null;
 }
 
-async function startOver() {
-  const { lesson, prediction } = plan;
-  await openLesson(lesson);
-  plan.prediction = prediction;
-  runUnlessWaiting();
-}
-
-/// Says why the lesson cannot be finished, where that is known. Any other detour may spoil it too.
 function wayBack(lesson) {
-  const lacksBug = plan.flawed && !plan.hasSeenDamage && lesson.flaw.fix.bug && plan.bug !== lesson.flaw.fix.bug;
-  const hasEnded = clock.over && !(plan.flawed && plan.hasSeenDamage);
-  const reason = lacksBug ? "This lesson needs its planted bug." : hasEnded ? "The run has ended without the lesson's result."
-    : "After other steps, the hint may no longer work.";
-  return make("p", {}, taskButton("start-over", say("Start over"), startOver), " ", make(lacksBug || hasEnded ? "b" : "small", {}, say(reason)));
+  const reason = obstacle(lesson);
+  const note = reason ? make("b", { className: "obstacle" }, say(reason)) : make("small", {}, say("After other steps, the hint may no longer work."));
+  return make("p", {}, startOverButton(), " ", note);
 }
 
 /// Repeats the user's actions without the lesson's flaw.
 async function replayWithFix() {
   await idle();
   const { flaw: { fix }, start } = currentLesson();
-  if (fix.replace) {
-    const repair = text => text?.replace(new RegExp(fix.replace[0], "gm"), fix.replace[1]);
-    plan.base = repair(plan.base);
-    plan.clicks.forEach(click => click.request = repair(click.request));
-  }
-  plan.clicks = plan.clicks.filter(click => !click.setting);
-  [plan.bug, plan.flawed] = [null, false];
-  reopenVerdict();
-  await restart(Math.max(start, (plan.clicks[0]?.at ?? 0) - 1e6));
+  const repair = text => fix.replace ? text?.replace(new RegExp(fix.replace[0], "gm"), fix.replace[1]) : text;
+  const clicks = plan.clicks.filter(click => !click.setting).map(click => ({ ...click, request: repair(click.request) }));
+  await restart({ base: repair(plan.base), clicks, bug: null, flawed: false }, Math.max(start, (clicks[0]?.at ?? 0) - 1e6));
   run(true);
 }
 
 let taskShown = "";
 function showTask() {
-  if (!about) return;
+  if (!about || isTranscript() || clock.isRestarting) return;
   const lesson = currentLesson(), hasReachedGoal = told.done !== null && told.done <= clock.now;
   const breaks = lesson?.flaw?.breaks;
   plan.hasSeenDamage ||= plan.flawed && (breaks ? story.verdict?.invariant === breaks : hasReachedGoal);
-  const isDone = hasReachedGoal && !plan.flawed && !story.verdict;
-  const state = JSON.stringify([plan.lesson, plan.bug, plan.flawed, plan.prediction, plan.hasSeenDamage, isDone, clock.over, language]);
+  plan.isDone ||= hasReachedGoal && !plan.flawed && !story.verdict;
+  const state = JSON.stringify([{ ...plan, base: null, clicks: null }, lesson && obstacle(lesson), language]);
   if (taskShown === state) return;
   taskShown = state;
+  storeRun();
+  showLessonNames();
   $("bug").value = plan.bug ?? "";
   const title = say("Turn off this bug");
   Object.assign($("active-bug"), { hidden: !plan.bug, textContent: `${say("Planted bug")}: ${plan.bug} ✕`, title });
-  $("task").replaceChildren(...lesson ? lessonParts(lesson, isDone) : freePlayParts());
+  $("task").replaceChildren(...lesson ? lessonParts(lesson) : freePlayParts());
   $("task").scrollTop = 0;
 }
 
-function lessonParts(lesson, isDone) {
+function showLessonNames() {
+  const [freePlay, ...options] = $("lesson").options;
+  freePlay.textContent = say("Free play");
+  options.forEach((option, place) => {
+    const mark = finishedMark(option.value).get() ? " ✓" : "";
+    option.textContent = `${place + 1}. ${LESSON_WORDS[language][option.value].title}${mark}`;
+  });
+}
+
+function lessonParts(lesson) {
   const words = LESSON_WORDS[language][lesson.name];
-  const reading = make("small", {}, `${say("Further reading")}: ${lesson.source}, ${lesson.file}`);
-  if (isDone) {
+  const reading = make("small", {}, `${say("Further reading")}: ${say(lesson.source)}, ${lesson.file}`);
+  if (plan.isDone) {
     const next = about.lessons[about.lessons.indexOf(lesson) + 1];
-    const more = next ? taskButton("next-lesson", say("Next lesson"), () => begin(openLesson(next.name))) : "";
+    const more = next ? taskButton("next-lesson", say("Next lesson"), () => resumeLesson(next.name)) : "";
     const verdict = plan.prediction === null ? "" : say(plan.prediction === ANSWERS[lesson.name] ? "You were right." : "You predicted otherwise.");
-    return [make("p", { className: "done" }, `✓ ${say("Done")} `, more),
+    return [make("p", { className: "done" }, `✓ ${say("Done")} `, more, " ", startOverButton()),
       paragraph(lesson.flaw ? "Before the fix" : null, `${words.question} `, make("b", {}, words.choices[ANSWERS[lesson.name]]), ` ${verdict}`),
       paragraph("Why", words.why), reading];
   }
@@ -96,14 +98,15 @@ function lessonParts(lesson, isDone) {
   }
   const hint = make("details", { open: isHintOpen, ontoggle: () => isHintOpen = hint.open },
     make("summary", {}, say("Hint")), paragraph(null, words.hint));
-  return [task, hint, wayBack(lesson), idea, reading];
+  return obstacle(lesson) ? [wayBack(lesson), task, hint, idea, reading] : [task, hint, wayBack(lesson), idea, reading];
 }
 
 /// With a planted bug, the task is to find a run that shows it.
 function freePlayParts() {
   const bug = about.bugs.find(([name]) => name === plan.bug);
-  if (!bug) return [paragraph("Free play", say("Select a member, a link or a client, and choose an action. Select a message to see its rule, or to drop it."))];
+  const help = say("Select a member, a link or a client, and choose an action. Select a message to see its rule, or to drop it.");
+  if (!bug) return [paragraph("Free play", help), paragraph(null, startOverButton())];
   return [paragraph("Planted bug", bug[0]), make("p", { lang: "en" }, bug[1]),
     paragraph("Task", say("Find a schedule that violates an invariant.")),
-    paragraph(null, taskButton("failing-run", say("Load a failing run"), () => begin(drawSeed(null))))];
+    paragraph(null, taskButton("failing-run", say("Load a failing run"), () => begin(openSeed(null))), " ", startOverButton())];
 }

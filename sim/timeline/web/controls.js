@@ -17,7 +17,7 @@ function drawOverview() {
   }
   if (verdictSpan) { thumb.fillStyle = ink.bad; thumb.fillRect(x(verdictSpan.to), 0, 2, height); }
   thumb.fillStyle = ink.faint;
-  thumb.fillText("all", 5, height / 2);
+  thumb.fillText(say("all"), 5, height / 2);
   thumb.strokeStyle = ink.accent; thumb.lineWidth = 2;
   const [left, right] = [x(view.from), Math.min(x(view.to), width - 1)];
   thumb.strokeRect(left + 1, 1, Math.max(right - left - 2, 2), height - 2);
@@ -44,8 +44,8 @@ function drawList() {
     row.style.top = `${(first + offset) * ROW}px`;
     const time = row.appendChild(document.createElement("span"));
     time.textContent = stampOf(event);
-    row.append(event.text);
-    row.title = event.text;
+    row.title = say(event.text);
+    row.append(row.title);
     row.onclick = () => select(event);
     list.append(row);
     return row;
@@ -178,7 +178,9 @@ const keys = {
   "/": () => $("search").focus(), Escape: () => select(null),
 };
 addEventListener("keydown", press => {
-  if (press.target.matches("input, select, textarea")) { if (press.key === "Escape") press.target.blur(); return; }
+  // A slider needs only the arrow keys.
+  const isTaken = press.target.matches("[type=range]") ? press.key.startsWith("Arrow") : press.target.matches("input, select, textarea");
+  if (isTaken) { if (press.key === "Escape") press.target.blur(); return; }
   if (press.key === " " && press.target.matches("button, summary")) return;
   const action = press.ctrlKey || press.metaKey || press.altKey ? null : keys[press.key];
   if (action) { press.preventDefault(); action(press); }
@@ -198,7 +200,7 @@ $("search").onkeydown = press => {
 $("scroll").onscroll = redraw;
 list.onscroll = drawList;
 addEventListener("resize", followResize);
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { readColours(); chips(); redraw(); });
+colourScheme.addEventListener("change", () => { readColours(); chips(); redraw(); });
 
 /// Buttons that show or hide something. A double click shows only that one.
 function chips() {
@@ -219,7 +221,7 @@ function chips() {
       button.setAttribute("aria-pressed", thing.shown);
       button.title = say("Click to show or hide. Double-click to show only this, or all.");
       if (thing.message) button.appendChild(document.createElement("i")).style.background = kindColour(thing);
-      button.append(id === "others" ? say(thing.name) : thing.name);
+      button.append(id === "messages" ? thing.name : say(thing.name));
       if (thing.count) button.appendChild(document.createElement("small")).textContent = thing.count;
       button.onclick = click => {
         if (click.detail === 2) {
@@ -240,7 +242,7 @@ function tellVerdict(words) {
   line.className = story.verdict ? "" : "held";
   line.textContent = "";
   const [, warning] = /^warning: (.*)/s.exec(story.verdict?.what ?? "") ?? [];
-  const name = warning ? "Warning" : story.verdict ? `${say("Violation of")} ${story.verdict.invariant}` : say("All invariants held");
+  const name = warning ? say("Warning") : story.verdict ? `${say("Violation of")} ${say(story.verdict.invariant)}` : say("All invariants held");
   line.append(Object.assign(document.createElement("b"), { textContent: name }), `: ${warning ?? story.verdict?.what ?? words}`);
 }
 

@@ -116,22 +116,22 @@ const pair = kv => `${kv.key}=${(kv.value ?? "").replace(/^\.+|[:.…]+$/g, "") 
 
 /// The outcome of an operation in a few words.
 function resultOf(op) {
-  if (!op.record) return op.told || "…";
+  if (!op.record) return say(op.told) || "…";
   const outcome = op.record.outcome[op.result];
-  if (op.result === "unknown") return `? ${outcome}`;
-  if (op.result !== "ok") return `refused: ${outcome.message ?? JSON.stringify(outcome)}`;
+  if (op.result === "unknown") return `? ${say(outcome)}`;
+  if (op.result !== "ok") return say(`refused: ${outcome.message ?? JSON.stringify(outcome)}`);
   const body = Object.values(outcome)[0];
   const shown = body.kvs ? body.kvs.map(pair).join(" ") || "nothing" : "";
   const count = body.deleted !== undefined ? `${body.deleted} deleted` : "";
   const empty = body.count === 0 && !body.kvs ? "nothing" : "";
   const compared = outcome.txn ? `comparison ${body.succeeded ? "held" : "failed"}` : "";
-  return [shown || count || empty || compared || "ok", `r${body.revision}`].join(" ");
+  return [say(shown || count || empty || compared || "ok"), `r${body.revision}`].join(" ");
 }
 
 const seconds = micros => (micros / 1e6).toFixed(6);
-const nameOf = event => event.lane < 0 ? "" : laneOf.get(event.lane).name;
+const nameOf = event => event.lane < 0 ? "" : say(laneOf.get(event.lane).name);
 const stampOf = event => `${String(event.number).padStart(5)} ${seconds(event.at).padStart(10)} ${nameOf(event).padEnd(3)} `;
-const lineOf = event => stampOf(event) + event.text;
+const lineOf = event => stampOf(event) + say(event.text);
 const isBad = event => Boolean(event.isViolation || event.isClue || event.op?.accused);
 
 // ---- What is shown --------------------------------------------------------------------------------
@@ -156,7 +156,7 @@ const isShown = event => Boolean(event) && shown[event.row] === event;
 
 function sift() {
   const words = $("search").value.toLowerCase().split(" ").filter(Boolean);
-  const matches = event => words.every(word => `${event.number} ${nameOf(event)} ${event.text}`.toLowerCase().includes(word));
+  const matches = event => words.every(word => `${event.number} ${nameOf(event)} ${say(event.text)}`.toLowerCase().includes(word));
   const passes = event => showsHistory ? event.isInHistory
     : kinds[event.kind].shown && (event.lane < 0 || laneOf.get(event.lane).shown);
   const found = words.length ? events.filter(matches) : events;

@@ -43,7 +43,7 @@ function describe(event) {
 
 function describeEvent(event) {
   addDetail("pre", lineOf(event));
-  for (const arrival of event.arrivals) addLink(arrival, `   (${arrival.at - event.at} us later)`);
+  for (const arrival of event.arrivals) addLink(arrival, `   (${say(`${arrival.at - event.at} us later`)})`);
   if (isSend(event) && !event.arrivals.length) {
     addDetail("pre", say(!story.inFlight ? "It has not arrived" : isInFlightAtEnd(event) ? "In flight when the run ended" : "It never arrived"));
   }
@@ -65,7 +65,7 @@ function describeRun(hasHelp) {
     Object.assign(document.createElement("pre"), { textContent: story.plan }));
 }
 
-const describeOp = op => `#${op.number} ${op.asked} → ${resultOf(op)}\n`
+const describeOp = op => `#${op.number} ${say(op.asked)} → ${resultOf(op)}\n`
   + `${seconds(op.begin)} .. ${op.end === null ? "" : seconds(op.end)} `
   + (op.record ? JSON.stringify({ request: op.record.request, outcome: op.record.outcome }) : "");
 

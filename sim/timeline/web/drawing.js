@@ -70,7 +70,7 @@ function drawSpanLabels() {
     const leads = role === "leader", idle = role === "down" || role === "starting";
     const texts = idle ? [role] : leads ? [`leads term ${term}`, `term ${term}`] : [`${role}, term ${term}`, `${term}`];
     pen.font = leads ? BOLD : PLAIN;
-    const text = lane.shown && texts.find(text => pen.measureText(text).width + 10 < right - left);
+    const text = lane.shown && texts.map(text => say(text)).find(text => pen.measureText(text).width + 10 < right - left);
     if (text) write(text, left + 5, lane.y + 9, leads ? ink.ink : ink.faint, idle ? ink.raised : termColour(term, leads));
   }
   pen.font = PLAIN;
@@ -97,7 +97,7 @@ function drawFaults() {
     pen.globalAlpha = 1;
     pen.fillRect(left, y + 1, 2, FAULT - 2);
     pen.fillStyle = isSkipped ? ink.faint : ink.ink;
-    pen.fillText(shortened(text, roomAfter(fault, left) - 10), left + 5, y + FAULT / 2 + .5);
+    pen.fillText(shortened(say(text), roomAfter(fault, left) - 10), left + 5, y + FAULT / 2 + .5);
     for (const lane of hits.map(hit => laneOf.get(hit)).filter(lane => lane?.shown)) {
       pen.fillStyle = ink.open; pen.globalAlpha = .8;
       pen.fillRect(left, lane.y + lane.h - 3, right - left, 3);
@@ -222,7 +222,7 @@ function drawOpLabels() {
     const box = opBox(op);
     if (!box) continue;
     const next = op.next ? Math.min(xOf(op.next.begin), size.width) : size.width;
-    const texts = [`#${op.number} ${op.asked} → ${resultOf(op)}`, `#${op.number} ${op.asked}`, `#${op.number}`];
+    const texts = [`#${op.number} ${say(op.asked)} → ${resultOf(op)}`, `#${op.number} ${say(op.asked)}`, `#${op.number}`];
     const inside = Math.max(box.x, GUTTER) + 6;
     const before = text => box.x - pen.measureText(text).width - 8;
     const aside = op.accused && inside + pen.measureText(texts[0]).width > size.width && before(texts[0]) > GUTTER;
@@ -260,8 +260,8 @@ function drawLabels(inView) {
     const lane = laneOf.get(event.lane);
     const x = xOf(event.at);
     if (!lane?.shown || !lane.member || x < GUTTER || x > size.width) continue;
-    const text = !kinds[event.kind].message ? event.text
-      : isSend(event) ? `${kinds[event.kind].name} to n${event.to + 1}` : `got ${kinds[event.kind].name}`;
+    const text = say(!kinds[event.kind].message ? event.text
+      : isSend(event) ? `${kinds[event.kind].name} to n${event.to + 1}` : `got ${kinds[event.kind].name}`);
     const short = text.length > 46 ? `${text.slice(0, 45)}…` : text;
     const [left, right] = [x + 5, x + 11 + pen.measureText(short).width];
     for (const row of placesOfWords()) {
@@ -317,14 +317,14 @@ function drawFrame() {
   pen.fillStyle = ink.paper;
   pen.fillRect(0, 0, GUTTER, size.height);
   pen.fillStyle = ink.faint;
-  if (faultRows) pen.fillText("faults", 5, AXIS + FAULT / 2);
+  if (faultRows) pen.fillText(say("faults"), 5, AXIS + FAULT / 2);
   // A shared row has the name of its first lane in view.
   const isNamed = lane => !sharesRow(lane) || (lane.to >= view.from && lane.from <= view.to && !(lane.before?.to >= view.from));
   for (const lane of lanes.filter(lane => lane.shown && isNamed(lane))) {
     pen.font = lane.member ? "bold 13px system-ui, sans-serif" : PLAIN;
     // Clients after those of the plan only ask after the faults.
     pen.fillStyle = lane.isNamed || lane.id < story.members + story.clients ? ink.ink : ink.faint;
-    pen.fillText(sharesRow(lane) ? `${lane.name}…` : lane.name, 5, lane.y + lane.h / 2);
+    pen.fillText(sharesRow(lane) ? `${lane.name}…` : say(lane.name), 5, lane.y + lane.h / 2);
   }
   // The axis stays at the top while the lanes scroll.
   pen.save();
@@ -353,7 +353,7 @@ function drawAxis() {
 function drawFlag() {
   const x = xOf(verdictSpan.to);
   if (x < GUTTER || x > size.width + 2) return;
-  const text = `✗ ${story.verdict.invariant}`;
+  const text = `✗ ${say(story.verdict.invariant)}`;
   pen.font = BOLD;
   const width = pen.measureText(text).width + 12;
   const left = Math.min(x, size.width - width - 2);

@@ -2,8 +2,9 @@
 
 let ink = {};
 let dark = false;
+const colourScheme = matchMedia("(prefers-color-scheme: dark)");
 function readColours() {
-  dark = matchMedia("(prefers-color-scheme: dark)").matches;
+  dark = colourScheme.matches;
   const style = getComputedStyle(document.documentElement);
   for (const name of ["paper", "raised", "ink", "faint", "line", "accent", "ok", "bad", "open", "select"]) {
     ink[name] = style.getPropertyValue(`--${name}`).trim();

@@ -83,6 +83,18 @@ impl Parsed {
         }
     }
 
+    /// Like [`Self::new`], for the plan in a playground link.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn from_link(text: &str) -> Result<Self, PlanError> {
+        let lines = lines(text).map_err(PlanError)?;
+        match read_header(lines.first().map_or("", |(_, line)| line)).map_err(PlanError)? {
+            "4" => Self::new(text),
+            other => upgrade::read_link(other, &lines[1..]),
+        }
+    }
+
     /// Like [`Self::lenient`], for what follows the header.
     pub(crate) fn from_statements(statements: &[Statement<'_>]) -> Result<Self, PlanError> {
         let mut parser = Parser {

@@ -44,6 +44,14 @@ pub(super) fn read_plan(format: &str, lines: &[Source<'_>]) -> Result<Parsed, Pl
     }
 }
 
+/// Like [`read_plan`], for a link. Up to format 3, the playground put invalid lines into links.
+pub(super) fn read_link(format: &str, lines: &[Source<'_>]) -> Result<Parsed, PlanError> {
+    let mut parsed = read_plan(format, lines)?;
+    parsed.problems.clear();
+    parsed.warnings.extend(correction::correct(&mut parsed.plan));
+    Ok(parsed)
+}
+
 fn read_format3(old: Upgraded<'_>) -> Result<Parsed, PlanError> {
     let Upgraded { statements, mut warnings } = format3::upgrade(old.statements);
     warnings.extend(old.warnings);

@@ -24,7 +24,7 @@ const SHOWN_KEYS: i64 = 4;
 /// A summary of a member's state.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Look {
-    /// `reserve`, `gone`, `down`, `starting`, `paused` or `running`.
+    /// `reserve`, `gone` after its removal, `rejected` for its data, `down`, `starting`, `paused` or `running`.
     pub state: &'static str,
     /// The role, such as `leader`.
     pub role: String,
@@ -58,7 +58,8 @@ pub(crate) fn summary(cluster: &Cluster, member: usize) -> Look {
     let shown = tail(log.last(), SUMMARY_ENTRIES, |index| log.term_at(index));
     let state = match (host.is_spare, host.retired, host.process.is_some()) {
         (true, ..) => "reserve",
-        (_, true, _) => "gone",
+        (_, true, _) if host.removed => "gone",
+        (_, true, _) => "rejected",
         (.., false) => "down",
         (.., true) if host.is_stalled(Actor::Consensus) => "paused",
         (.., true) if host.view().is_none() => "starting",

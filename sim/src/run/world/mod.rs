@@ -314,6 +314,12 @@ impl World {
         member_state::election_timer(&self.cluster, member)
     }
 
+    /// Returns the numbers of the plan's operations that have not been sent yet.
+    #[must_use]
+    pub fn unsent_ops(&self) -> Vec<u32> {
+        self.workloads.clients.unsent()
+    }
+
     /// Ends the run. If no invariant was violated, checks the history of the clients.
     #[must_use]
     pub fn close(self) -> Outcome {
