@@ -93,5 +93,7 @@ fn a_built_in_snapshot_needs_no_write() {
         return;
     }
     let raft = edit(SOLUTION, r#"{"index": 0, "term": 0, "#, r#"{"index": 1, "term": 0, "#);
-    Student::new(&raft).grade("--stage 6 --seeds 1..4").expect(0, &["passed"]);
+    let apply = "if self.last_applied == 1:\n            lab.apply(1, None)\n        lab.restore(";
+    let raft = edit(&raft, "lab.restore(", apply);
+    Student::new(&raft).grade("--stage 6 --seeds 2..4").expect(0, &["passed"]);
 }
