@@ -23,26 +23,27 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct DrainedBody {
     /// Only `drop` takes it.
     body: Option<Incoming>,
-    /// Lives until the end of the body. `None` if the body needs no draining.
-    guard: Option<Box<dyn Send + Sync>>,
+    /// Closes the connection. `None` if the body needs no draining.
+    close: Option<Box<dyn FnOnce() + Send + Sync>>,
 }
 
 impl DrainedBody {
-    /// Wraps the body of a request that has just arrived. `guard` is dropped at the end of an HTTP/1
-    /// body, or when the draining times out.
-    pub fn wrap<G: Send + Sync + 'static>(
+    /// Wraps the body of a request that has just arrived. For an HTTP/1 body, `closer` provides a
+    /// function that is dropped at its end. If the draining fails, it is called instead, because
+    /// hyper would not cancel the handler.
+    pub fn wrap<C: FnOnce() + Send + Sync + 'static>(
         mut request: Request<Incoming>,
-        guard: impl FnOnce() -> G,
+        closer: impl FnOnce() -> C,
     ) -> Request<Self> {
         if request.version() == Version::HTTP_2 || request.body().is_end_stream() {
-            return request.map(|body| Self { body: Some(body), guard: None });
+            return request.map(|body| Self { body: Some(body), close: None });
         }
         if request.headers().contains_key(EXPECT) {
             // This sends `100 Continue`, before which no data is delivered. Otherwise the client
             // might omit the body, and its next request would be drained instead.
             let _ = request.body_mut().frame().now_or_never();
         }
-        request.map(|body| Self { body: Some(body), guard: Some(Box::new(guard())) })
+        request.map(|body| Self { body: Some(body), close: Some(Box::new(closer())) })
     }
 }
 
@@ -57,7 +58,7 @@ impl Body for DrainedBody {
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let frame = ready!(Pin::new(body).poll_frame(context));
         if !matches!(frame, Some(Ok(_))) {
-            self.guard = None;
+            self.close = None;
         }
         Poll::Ready(frame)
     }
@@ -73,16 +74,21 @@ impl Body for DrainedBody {
 
 impl Drop for DrainedBody {
     fn drop(&mut self) {
-        let Some(guard) = self.guard.take() else { return };
-        if let Some(mut body) = self.body.take()
+        let Some(close) = self.close.take() else { return };
+        if let Some(body) = self.body.take()
             && !body.is_end_stream()
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn(async move {
-                let drain = async { while let Some(Ok(_)) = body.frame().await {} };
-                let _ = timeout(DRAIN_TIMEOUT, drain).await;
-                drop(guard);
+                if !matches!(timeout(DRAIN_TIMEOUT, drain(body)).await, Ok(Ok(()))) {
+                    close();
+                }
             });
         }
     }
+}
+
+async fn drain(mut body: Incoming) -> Result<(), hyper::Error> {
+    while body.frame().await.transpose()?.is_some() {}
+    Ok(())
 }

@@ -206,6 +206,28 @@ fn a_connection_survives_a_body_that_ends_after_the_response() {
 }
 
 #[test]
+fn a_lock_is_canceled_if_its_client_leaves_before_the_end_of_the_body() {
+    let mut server = Server::single();
+    server.run();
+    for lease in [1, 2] {
+        assert_eq!(
+            server.post("/v3/lease/grant", &format!(r#"{{"ID":{lease},"TTL":600}}"#)).0,
+            200
+        );
+    }
+    assert_eq!(server.post("/v3/lock/lock", r#"{"name":"YQ==","lease":1}"#).0, 200);
+    let has_keys = |count: u32| {
+        let (_, keys) = server.post("/v3/kv/range", r#"{"key":"YQ==","range_end":"Yg=="}"#);
+        keys.contains(&format!(r#""count":"{count}""#)).then_some(())
+    };
+    let mut connection = Connection::open(&server);
+    connection.post("/v3/lock/lock", "Content-Length: 99", r#"{"name":"YQ==","lease":2}"#);
+    wait("the waiter's key", || has_keys(2));
+    drop(connection);
+    wait("the key's deletion", || has_keys(1));
+}
+
+#[test]
 fn headers_and_bodies_have_the_limits_of_the_manual() {
     let mut server = Server::single();
     server.run();
@@ -360,14 +382,14 @@ async fn large_response_is_one_fragmented_websocket_message() {
     assert!(socket.next().await.unwrap().unwrap().is_close());
 }
 
-/// Each message reserves a quarter of the budget.
+/// The budget suffices for five messages.
 #[tokio::test]
 async fn incomplete_websocket_messages_share_the_request_budget() {
     let mut server = Server::single();
     server.run();
     let partial = [&[0x81, 0x80 + 126, 0xff, 0xff, 0, 0, 0, 0][..], &[b' '; 40_000]].concat();
     let mut ends = Vec::new();
-    for _ in 0..5 {
+    for _ in 0..6 {
         let mut socket = websocket(&server, "watch").await;
         socket.get_mut().write_all(&partial).await.unwrap();
         ends.push(Box::pin(async move { socket.next().await }));

@@ -136,7 +136,7 @@ impl Connection {
         let mut start = [0; PREFACE.len()];
         reader.read_exact(&mut start).await?;
         let service = service_fn(|request: Request<Incoming>| {
-            let request = DrainedBody::wrap(request, || ()).map(Body::new);
+            let request = DrainedBody::wrap(request, || || ()).map(Body::new);
             let response = routes::serve(Arc::clone(self), request);
             async { Ok::<_, Infallible>(response.await) }
         });

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use futures_util::future::{AbortHandle, Abortable};
 use http::{Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -386,10 +387,17 @@ async fn serve_connection(
     let (traffic, flows) = (wire.traffic.clone(), wire.traffic.clone());
     traffic.identify(&remote);
     let io = TokioIo::new(wire);
+    let (closer, closed) = AbortHandle::new_pair();
     let service = hyper::service::service_fn(move |request| {
         let (pending, flow) = (responses.begin(&request), flows.next_request());
         let serving = (request.version() != Version::HTTP_2).then(|| flows.serve_http1());
-        let request = DrainedBody::wrap(request, || flows.serve_http1());
+        let request = DrainedBody::wrap(request, || {
+            let (receiving, closer) = (flows.serve_http1(), closer.clone());
+            move || {
+                closer.abort();
+                drop(receiving);
+            }
+        });
         let admitted = match oversized_head(&request).or_else(|| hosts.refusal(&request)) {
             None => origins.admit(&request, arrival),
             Some(rejection) => Err(rejection),
@@ -424,7 +432,7 @@ async fn serve_connection(
         traffic.skip_rejected();
         polled
     });
-    if let Err(error) = executor::run(connection).await {
+    if let Ok(Err(error)) = Abortable::new(executor::run(connection), closed).await {
         tracing::debug!("connection closed: {error}");
     }
 }
