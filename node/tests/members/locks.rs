@@ -438,4 +438,12 @@ async fn waits_through_a_proxy_fail_once_their_member_is_cut_off() {
         assert_eq!(error.message(), "etcdserver: server stopped");
     }
     assert!(client.keys("n").await.is_empty(), "a retry must reach the other member");
+
+    client.grant(4, 600).await;
+    client.campaign("n", 4, "fourth").await.unwrap();
+    let mut leaders = client.observe("n").await;
+    assert_eq!(next(&mut leaders).await, "n/4=fourth");
+    pairs[1 - used][0].kill();
+    let error = timeout(SOON, leaders.message()).await.unwrap().unwrap_err();
+    assert_eq!(error.code(), tonic::Code::Unavailable, "{error}");
 }

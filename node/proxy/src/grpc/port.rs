@@ -29,6 +29,7 @@ use tonic::{Code, Status};
 use super::Proxy;
 use super::bytes::{RawCodec, ResponseStream};
 use super::endpoints::HttpEndpoints;
+use super::failures::client_status;
 use super::kv::{decoded, is_read_only};
 use super::lease::KeepAlive;
 use super::watch::Watch;
@@ -275,7 +276,7 @@ impl ServerStreamingService<Bytes> for ForwardStream {
             Ok(responses.map(|responses| {
                 let translated = Box::pin(responses.map(move |response| {
                     let _permit = &permit;
-                    map_response(&proxy, response?)
+                    map_response(&proxy, response.map_err(client_status)?)
                 }));
                 match end {
                     Some(end) => cancel_at(translated, end),

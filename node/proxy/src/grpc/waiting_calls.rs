@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -10,10 +11,14 @@ use quorate_common::grpc::protocol::status;
 use quorate_core::api::Unavailable;
 use quorate_core::proxy::{CutOffDetector, Probe};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
 use super::upstream::Upstream;
+
+/// How long a member has for a read before the others are asked, and after one of them has served.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
+const SECOND_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The members at which locks, campaigns, observers, watches or keep-alives wait.
 #[derive(Default)]
@@ -39,8 +44,10 @@ impl WaitingCalls {
 
     /// Probes the members while they have calls. Never returns.
     pub(crate) async fn monitor(&self, upstream: &Upstream) {
+        let mut clock = interval(TICK * CutOffDetector::INTERVAL.0 as u32);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            sleep(TICK * CutOffDetector::INTERVAL.0 as u32).await;
+            clock.tick().await;
             self.lock().retain(|_, member| !member.calls.is_closed());
             let addresses = Vec::from_iter(self.lock().keys().cloned());
             let probes = join_all(addresses.iter().map(|address| probe(upstream, address))).await;
@@ -63,14 +70,17 @@ impl WaitingCalls {
 async fn probe(upstream: &Upstream, address: &Arc<str>) -> Probe {
     let mut others = upstream.endpoints();
     others.retain(|other| other.address != *address);
-    if others.is_empty() || upstream.serves(address).await {
+    let serves_within = async |limit| timeout(limit, upstream.serves(address)).await == Ok(true);
+    if others.is_empty() || serves_within(FIRST_READ_TIMEOUT).await {
         return Probe::Serves;
     }
     let mut checks =
         FuturesUnordered::from_iter(others.iter().map(|it| upstream.serves(&it.address)));
     while let Some(serves) = checks.next().await {
         if serves {
-            return Probe::OnlyOthersServe;
+            // An election may have ended since the first read.
+            let has_recovered = serves_within(SECOND_READ_TIMEOUT).await;
+            return if has_recovered { Probe::Serves } else { Probe::OnlyOthersServe };
         }
     }
     Probe::NoneServes
