@@ -9,7 +9,7 @@ use rustix::fs::{CWD, RenameFlags};
 use serde_json::{Value, json};
 
 use crate::archive::wait_for_log;
-use crate::common::cluster::{leader, put_with_retry, started};
+use crate::common::cluster::{leader, put_with_retry, start_all, started};
 use crate::common::etcd::{can_run, is_installed};
 use crate::common::proxy::Proxy;
 use crate::common::tls::{self, LOCAL, QUORATE, TestCa};
@@ -87,7 +87,7 @@ async fn a_follower_with_a_hung_disk_closes_its_streams_and_recovers() {
     }
     // Only fsyncs of the path `hung` block, until strace is killed. A rename starts the fault.
     let mut members = Server::cluster(3);
-    crate::common::cluster::start_all(&mut members);
+    start_all(&mut members);
     members[2].stop("TERM");
     let (wal, hung) = (members[2].data.join("member/wal"), members[2].data.join("hung"));
     let segments = std::fs::read_dir(&wal).unwrap().map(|it| hung.join(it.unwrap().file_name()));
@@ -144,7 +144,7 @@ fn authentication_hides_only_the_urls_and_no_password_leaves_the_endpoints() {
     let members =
         [members.remove(0).with("--bcrypt-cost=4"), members.remove(0).with_instead(&advertised)];
     let mut members = members.map(|it| it.with("--bootstrap-with-quorum"));
-    crate::common::cluster::start_all(&mut members);
+    start_all(&mut members);
     for line in ["user add root:hunter2", "auth enable"] {
         assert_eq!(run_to_exit(ctl(&members[0], line)).0, Some(0));
     }
@@ -254,7 +254,7 @@ fn repeated_crashes_are_reported_until_a_graceful_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_elections_are_reported_but_leadership_transfers_are_not() {
     let mut members = Server::cluster(3);
-    crate::common::cluster::start_all(&mut members);
+    start_all(&mut members);
     for index in [0, 1, 2].repeat(2) {
         members[index].stop("TERM");
         members[index].run();
@@ -273,7 +273,7 @@ async fn repeated_elections_are_reported_but_leadership_transfers_are_not() {
 #[test]
 fn a_wrong_peer_url_is_reported_before_any_restart() {
     let mut members = Server::cluster(2);
-    crate::common::cluster::start_all(&mut members);
+    start_all(&mut members);
     let status = wait_for(|| ctl(&members[0], "status -w json"), 0, "healthy");
     let id = serde_json::from_str::<Value>(&status).unwrap()["members"][1]["id"].clone();
     let update = |url: &str| format!("member update {} --peer-urls {url}", id.as_str().unwrap());
@@ -302,7 +302,7 @@ fn separate_clusters_with_equal_ids_are_not_healthy() {
     let second = second.without("--initial-cluster").without("--initial-cluster-token");
     let first = first.without("--initial-cluster").without("--initial-cluster-token");
     let mut members = [first, second];
-    crate::common::cluster::start_all(&mut members);
+    start_all(&mut members);
     let both = format!("status --endpoints {}", members[1].client_url);
     wait_for(|| ctl(&members[0], &both), 9, "separate clusters with the same ID");
 }
@@ -310,7 +310,7 @@ fn separate_clusters_with_equal_ids_are_not_healthy() {
 #[test]
 fn a_lagging_backup_is_reported_without_its_url_and_other_clusters_are_rejected() {
     let mut members = [Server::single().with("--backup-url=/dev/null/secret"), Server::single()];
-    crate::common::cluster::start_all(&mut members);
+    start_all(&mut members);
     let text = wait_for_status(&members[0], 8, "has a backup that is lagging by");
     assert!(!text.contains("secret"), "{text}");
     let both = format!("status --endpoints {}", members[1].client_url);
@@ -352,4 +352,21 @@ fn an_added_member_that_waits_to_join_is_not_unreachable() {
     let both = format!("status --endpoints {}", added.client_url);
     wait_for(|| ctl(&member, &both), 8, "has not joined a cluster yet");
     wait_for_status(&added, 9, "a new member cannot serve writes.");
+    added.signal("STOP");
+    wait_for_status(&member, 8, "is unreachable");
+}
+
+#[test]
+fn a_member_that_waits_for_a_quorum_blames_no_running_member() {
+    let mut members = Server::cluster(2);
+    start_all(&mut members);
+    let mut added = Server::joining("new", |peer| {
+        let add = format!("member add new --learner --peer-urls={peer}");
+        wait_for(|| ctl(&members[0], &add), 0, "added to cluster");
+        format!("new={peer},m0={},m1={}", members[0].peer_url, members[1].peer_url)
+    });
+    members[1].kill();
+    added.start();
+    let text = wait_for_status(&added, 9, "waiting for a quorum before it joins");
+    assert!(!text.contains("m0 is unreachable"), "{text}");
 }

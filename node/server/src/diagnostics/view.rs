@@ -28,6 +28,8 @@ use crate::member::threads::random_id;
 
 /// How long a request waits for a new observation, before it takes the previous one.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a starting peer counts as running, once it no longer responds to dials.
+const MAX_STARTING_SILENCE: Duration = Duration::from_secs(5);
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(2);
 const CLOCK_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -52,8 +54,8 @@ struct State {
     alarms: Vec<AlarmMember>,
     followers: Vec<Follower>,
     backup: Option<Backup>,
-    /// Names the initial members that a bootstrap waits for.
-    bootstrap_wait: Option<String>,
+    /// What a new member waits for before it joins.
+    join_wait: Option<String>,
     /// The Unix times at which the certificates of the client and the peer port expire.
     expiries: [Option<i64>; 2],
     has_invalid_tls: [bool; 2],
@@ -65,6 +67,8 @@ struct State {
 #[derive(Default)]
 struct PeerEvidence {
     dial_failure: DialFailure,
+    /// The start of the first dial since the last one that had a result.
+    dialling_since: Option<Instant>,
     /// Why its changed URLs do not work, although an older connection does.
     url_failure: DialFailure,
     /// Since when dials have failed although the link was up.
@@ -80,6 +84,10 @@ impl PeerEvidence {
         if !link.is_up {
             // The link now makes its own attempts.
             (self.fails_after_reload, self.url_failure) = (false, DialFailure::None);
+        }
+        let is_silent = self.dialling_since.is_some_and(|it| it.elapsed() > MAX_STARTING_SILENCE);
+        if is_silent && self.dial_failure == DialFailure::Starting {
+            self.dial_failure = DialFailure::NoResponse;
         }
         let failure = self.dial_failure.max(self.url_failure);
         if link.is_up && failure != DialFailure::None {
@@ -160,12 +168,20 @@ impl ClusterView {
         self.last_fsync.store(duration.as_nanos() as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_bootstrap_wait(&self, wait: Option<String>) {
-        self.state.lock().bootstrap_wait = wait;
+    pub(crate) fn set_join_wait(&self, wait: Option<String>) {
+        self.state.lock().join_wait = wait;
+    }
+
+    /// A dial that times out is aborted, and has no result.
+    pub(crate) fn on_dial_start(&self, peer: NodeId) {
+        let mut state = self.state.lock();
+        state.peers.entry(peer).or_default().dialling_since.get_or_insert_with(Instant::now);
     }
 
     pub(crate) fn on_dial(&self, peer: NodeId, failure: DialFailure) {
-        self.state.lock().peers.entry(peer).or_default().dial_failure = failure;
+        let mut state = self.state.lock();
+        let peer = state.peers.entry(peer).or_default();
+        (peer.dial_failure, peer.dialling_since) = (failure, None);
     }
 
     /// Returns how often this member and a peer have reloaded their peer certificates.
@@ -240,7 +256,7 @@ impl ClusterView {
         let errors = [
             member.snapshot_progress.lacks_store().then(|| NEEDS_STORE.to_owned()),
             member.lost_directory().map(str::to_owned),
-            state.bootstrap_wait.clone(),
+            state.join_wait.clone(),
         ];
         let mut own = Observation {
             process: self.process,
@@ -272,8 +288,8 @@ impl ClusterView {
                 peer.add_to(link);
             }
         }
-        if state.bootstrap_wait.is_some() {
-            // No link is up before a bootstrap, even to a peer that responds to join requests.
+        if state.join_wait.is_some() {
+            // No link is up before a member joins, even to a peer that responds to join requests.
             own.links.retain(|link| link.dial_failure() != DialFailure::None);
         }
         state.observations.set_own(own.clone(), self.started.elapsed());

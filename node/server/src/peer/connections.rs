@@ -237,6 +237,7 @@ impl PeerConnections {
         // The URLs may have just changed. The next attempt then uses a new one.
         let url = urls.get(address).map_or("", String::as_str);
         let reached = || self.step(Input::Reached(attempt));
+        self.member.view.on_dial_start(self.link.peer);
         let result = dial::connect(url, &self.link, &self.member, reached).await;
         let failure = result.as_ref().err().map(dial_failure::classify);
         self.member.view.on_dial(self.link.peer, failure.unwrap_or_default());

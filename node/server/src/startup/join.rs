@@ -24,6 +24,7 @@ const TICK_INTERVAL: Ticks = Ticks(5);
 const WARN_AFTER: Duration = Duration::from_secs(2);
 /// How long a rejected member waits for its handshake response to leave before it exits.
 const LAST_RESPONSE: Duration = Duration::from_millis(50);
+const WAITS_FOR_QUORUM: &str = "this member is new and is waiting for a quorum before it joins";
 
 /// Joins the cluster unless an earlier start has, and then maintains the peer connections until the
 /// runtime shuts down.
@@ -98,7 +99,7 @@ async fn wait_for_admission(
             });
         }
     }
-    member.view.set_bootstrap_wait(None);
+    member.view.set_join_wait(None);
 }
 
 /// Logs which members were not reached, and, if joining takes long, which ones it waits for.
@@ -173,14 +174,12 @@ impl JoinLog {
                      before, a missing member may have its only data; if it is new, \
                      --bootstrap-with-quorum lets it start without that member"
                 ),
-                None => tracing::warn!(
-                    "this member is new and is waiting for a quorum before it joins: \
-                     {others}{added}"
-                ),
+                None => tracing::warn!("{WAITS_FOR_QUORUM}: {others}{added}"),
             }
             self.warned = others;
         }
-        member.view.set_bootstrap_wait(bootstrap_wait);
+        let wait = bootstrap_wait.unwrap_or_else(|| WAITS_FOR_QUORUM.to_owned());
+        member.view.set_join_wait(Some(wait));
     }
 }
 
