@@ -171,10 +171,11 @@ groups:
       # These rules need the node exporter on each host, as in docs/deployment.md.
       - alert: QuorateBackupVerificationFailed
         # The next run clears the state "failed", so the alert stays until a run has succeeded.
+        # The ranges bridge missed scrapes.
         expr: |
-          max without (state) (node_systemd_unit_state{name="quorate-verify.service", state="failed"}) == 1
+          max without (state) (last_over_time(node_systemd_unit_state{name="quorate-verify.service", state="failed"}[15m])) == 1
           or (
-            max without (state) (node_systemd_unit_state{name="quorate-verify.service", state="inactive"}) == 0
+            max without (state) (last_over_time(node_systemd_unit_state{name="quorate-verify.service", state="inactive"}[15m])) == 0
             and on (instance) ALERTS{alertname="QuorateBackupVerificationFailed"}
           )
         labels:

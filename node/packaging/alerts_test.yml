@@ -253,8 +253,8 @@ tests:
   - name: a failed verification, during the next run and until one succeeds
     interval: 1m
     input_series:
-      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="failed"}', values: 0 1 1 0 0 0 0 }
-      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="inactive"}', values: 0 0 0 0 0 1 0 }
+      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="failed"}', values: 0 1 1 stale 0 0 0 }
+      - { series: 'node_systemd_unit_state{instance="a", name="quorate-verify.service", state="inactive"}', values: 0 0 0 stale 0 1 0 }
       - { series: 'node_systemd_unit_state{instance="b", name="quorate-verify.service", state="inactive"}', values: 1 0x5 }
       - { series: 'node_systemd_unit_state{instance="b", name="web.service", state="failed"}', values: 1x6 }
     alert_rule_test:
