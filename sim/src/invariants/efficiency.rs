@@ -28,6 +28,7 @@ use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
+use crate::plan::FaultKind;
 use crate::plan::Settings;
 
 /// The number of times that the same request may be sent without waiting.
@@ -241,6 +242,14 @@ impl Checker for Efficiency {
     }
 }
 
+/// Returns the end of the faults if a clock loses more than a third of the time, and otherwise 0.
+/// On such a clock, two election timeouts last longer than three.
+fn slow_clock_end(cluster: &Cluster) -> Micros {
+    let mut actions = cluster.plan.faults.iter().map(|fault| fault.what.action());
+    let is_slow = actions.any(|it| matches!(it, FaultKind::Drift(_, ppm) if *ppm < -333_333));
+    if is_slow { cluster.plan.settings.duration } else { 0 }
+}
+
 impl Efficiency {
     fn count_message(
         &mut self,
@@ -276,7 +285,8 @@ impl Efficiency {
         // A removed member still receives entries for two election timeouts, so that it learns of
         // its removal.
         let grace = 3 * cluster.plan.settings.election_timeout;
-        if to.removed && to.removal_visible_at.is_none_or(|since| since + grace < cluster.now) {
+        let is_over = |since: Micros| since.max(slow_clock_end(cluster)) + grace < cluster.now;
+        if to.removed && to.removal_visible_at.is_none_or(is_over) {
             let what = format!(
                 "{}; expected {} to send nothing to a removed member",
                 wording::sends(envelope),
