@@ -131,7 +131,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 0,
         flaw: None,
         goal: Milestones::has_replaced_crashed_leader,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "split-votes",
@@ -142,7 +142,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 7 * SECOND,
         flaw: None,
         goal: Milestones::had_split_vote,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "persistent-vote",
@@ -157,7 +157,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: SECOND,
         flaw: Flaw::breaks("election safety", Fix::Bug("restart-forgets-vote")),
         goal: Milestones::has_denied_vote_after_restart,
-        is_spoiled: |past| past.has_lost_member() || past.term_of(2) >= 2 || past.term_of(3) > 2,
+        is_spoiled: |past| past.term_of(2) >= 2 || past.term_of(3) > 2,
     },
     Lesson {
         name: "log",
@@ -167,7 +167,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: Milestones::has_caught_up,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "conflicts",
@@ -177,7 +177,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: |past| past.count(Counter::Truncations) > 0,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "election-restriction",
@@ -193,7 +193,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: Flaw::breaks("state-machine safety", Fix::Bug("vote-ignores-log")),
         goal: Milestones::has_denied_vote,
-        is_spoiled: |past| past.has_lost_member() || past.has_led_after(2) || past.has_entry(3, 3),
+        is_spoiled: |past| past.has_led_after(2) || past.has_entry(3, 3),
     },
     Lesson {
         name: "figure-8",
@@ -213,9 +213,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 3 * SECOND,
         flaw: Flaw::breaks("state-machine safety", Fix::Bug("commit-older-term")),
         goal: Milestones::has_overwritten_majority,
-        is_spoiled: |past| {
-            past.has_lost_member() || past.commit_of(2) >= 3 || past.commit_of(3) >= 4
-        },
+        is_spoiled: |past| past.commit_of(2) >= 3 || past.commit_of(3) >= 4,
     },
     Lesson {
         name: "pre-vote",
@@ -225,7 +223,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: Flaw::causes(Milestones::was_disrupted, Fix::Replace("pre-vote off", "pre-vote on")),
         goal: Milestones::has_rejoined_after_pre_vote,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "reads",
@@ -235,7 +233,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: Flaw::breaks("linearizability", Fix::Bug("read-without-quorum")),
         goal: Milestones::has_ended_read_at_deposed_leader,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "retries",
@@ -251,7 +249,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
             ),
         ),
         goal: |past| past.count(Counter::Unknown) > 0 && past.count(Counter::TxnsNotTaken) > 0,
-        is_spoiled: |_| false,
+        is_spoiled: |past| past.has_restarted(1) && past.count(Counter::Unknown) == 0,
     },
     Lesson {
         name: "snapshots",
@@ -262,7 +260,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: |past| past.count(Counter::SnapshotsInstalled) > 0,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "membership",
@@ -272,7 +270,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: Milestones::has_grown,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "revisions",
@@ -292,7 +290,7 @@ pub(crate) static LESSONS: &[Lesson] = &[
         start: 2 * SECOND,
         flaw: None,
         goal: Milestones::has_resumed_watch,
-        is_spoiled: Milestones::has_lost_member,
+        is_spoiled: |_| false,
     },
     Lesson {
         name: "leases",

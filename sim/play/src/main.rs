@@ -74,8 +74,11 @@ fn main() -> ExitCode {
 fn build(options: &Options) -> Result<(), Box<dyn Error>> {
     let core =
         fs::read(&options.core).map_err(|error| format!("{}: {error}", options.core.display()))?;
+    let mut plans = read_files(&options.traces, "plan")?;
+    // The browser's build has no archive.
+    plans.retain(|_, text| !text.lines().any(|line| line == "continuous-backup on"));
     let library = json!({
-        "plans": read_files(&options.traces, "plan")?,
+        "plans": plans,
         "transcripts": read_files(&options.traces, "trace")?,
         "handlers": handlers::excerpts()?,
     });

@@ -24,6 +24,7 @@ pub(crate) struct Milestones {
     down_since: BTreeMap<usize, i64>,
     earlier_states: Vec<RaftState>,
     views: Vec<Look>,
+    ever_down: BTreeSet<usize>,
     has_expired_key: bool,
     has_caught_up: bool,
     has_denied_vote: bool,
@@ -113,6 +114,10 @@ impl Milestones {
             self.events_at_resume.get_or_insert(counters.get(Counter::WatchEvents));
         }
         self.counters = counters.clone();
+        let has_stopped = |member: &usize| {
+            self.views[*member].state == "running" && views[*member].state == "down"
+        };
+        self.ever_down.extend((0..self.views.len()).filter(has_stopped));
         self.views = views.to_vec();
     }
 
@@ -189,9 +194,12 @@ impl Milestones {
         self.crashed_term.is_some_and(|crashed| self.has_led_after(crashed))
     }
 
-    /// Returns whether a member was removed, or can never start again.
-    pub(crate) fn has_lost_member(&self) -> bool {
-        self.views.iter().any(|view| matches!(view.state, "gone" | "rejected"))
+    pub(crate) fn has_paused_member(&self) -> bool {
+        self.views.iter().any(|view| view.state == "paused")
+    }
+
+    pub(crate) fn has_restarted(&self, member: usize) -> bool {
+        self.ever_down.contains(&(member - 1)) && self.views[member - 1].state == "running"
     }
 
     /// Returns the current term of a member. Like the page, this counts members from 1.

@@ -150,7 +150,8 @@ impl Session {
         if (task.goal)(&self.milestones) {
             self.goal_reached_at.get_or_insert(self.now);
         }
-        if (task.is_spoiled)(&self.milestones) {
+        // A paused member receives its messages later.
+        if (task.is_spoiled)(&self.milestones) && !self.milestones.has_paused_member() {
             self.spoiled_at.get_or_insert(self.now);
         }
     }

@@ -64,8 +64,19 @@ async function checkReloads() {
     await follow([[4, "c0", "Write"], [5, "n2", "Crash"], [6]]);
     expect("an outdated link", location.hash.includes("plan="), false);
   });
+  const own = localStorage.getItem("quorate-run-");
+  await survives("a link that was only opened", async () => {
+    await visit(new URL(await linkOf(usual("reads"))).hash);
+    run(false);
+    showPlan();
+  });
+  expect("the user's own run", localStorage.getItem("quorate-run-"), own);
+  await survives("a run that another tab has overwritten", async () => {
+    await follow([[4, "c0", "Write"], [5]]);
+    localStorage.setItem("quorate-run-", JSON.stringify({ ...plan, clicks: [] }));
+  });
   expect("marks", inFrame(() => texts("#lesson option").filter(text => text.endsWith("✓"))), ["12. Membership changes ✓"]);
-  localStorage.setItem("quorate-run-log", '{"base":"quorate plan 4","clicks":[{"fault":"oops"}],"warnings":[]}');
+  localStorage.setItem("quorate-run-log", '{"base":"quorate plan 4","clicks":[{"fault":"oops"}],"warnings":[],"lesson":"log"}');
   await inFrame(() => resumeLesson("log"));
   expect("a damaged run", inFrame(() => [plan.lesson, plan.clicks]), ["log", []]);
   frame.remove();
@@ -73,7 +84,9 @@ async function checkReloads() {
 
 async function checkMembers() {
   await openLesson("");
-  await follow([[5, "n4", "Add to cluster"], [9, "n2", "Erase disk"], [14, "n2"]]);
+  await follow([[5, "n4", "Add to cluster"]]);
+  await waitFor(() => card("n4", ".name")[0] === "n4learnerlearner");
+  await follow([[9, "n2", "Erase disk"], [14, "n2"]]);
   expect("an erased member", [card("n2", ".name")[0], texts("#actions .notice")[0]?.includes("lost its vote")], ["n2rejected", true]);
   await follow([[14, "n2", "Remove from cluster"], [22, "n5", "Add to cluster"], [28]]);
   expect("voters", states[markedLeader()].voters, [1, 3, 4, 5]);
@@ -94,7 +107,8 @@ async function checkPlans() {
   await goTo(9e6);
   expect("a pasted plan keeps its bug", story.verdict?.invariant, "election safety");
 
-  await openLesson("log");
+  await paste(`# make sim PLAN=other\n${violating}`);
+  expect("the last command counts", plan.bug, "restart-forgets-vote");
   await paste(usual("log").replace("clients 4", "clients 5"));
   expect("a plan without a bug", [plan.bug, plan.lesson, story.clients], [null, null, 5]);
   const valid = story.saved;
@@ -117,9 +131,11 @@ async function checkPlans() {
   await undo();
   expect("undo restores them", planFile(), saved);
 
+  await openLesson("election-restriction");
   $("seed").value = "18446744073709551615";
   await $("by-seed").onsubmit(new Event("submit"));
   run(false);
+  expect("a lesson's bug stays behind", plan.bug, null);
   expect("the largest seed", story.saved, (await ask({ draw: { seed: $("seed").value } })).plan);
   $("more").open = true;
   await openStored(Object.keys(library.transcripts)[0]);
@@ -139,11 +155,21 @@ async function checkDetours() {
     ["persistent-vote", [[2, "n3", "Crash"], [3, "n2", "Force timeout"], [6]]],
     ["election-restriction", [[3, "c0", "Write"], [5, "n2", "Force timeout"], [9]]],
     ["figure-8", [[3, "n2", "Isolate"], [20]]],
-    ["membership", [[3, "n2", "Remove from cluster"], [12]]],
   ]) {
     await openPredicted(name);
     await follow(clicks);
     expect(`a detour in ${name}`, obstacleText(), "After these steps, the task can no longer be done.");
+  }
+
+  for (const [name, clicks, text] of [
+    ["membership", [[3, "n2", "Remove from cluster"], [12]], "The cluster has lost a member that this lesson relies on."],
+    ["retries", [[3, "n2", "Transfer leadership here"], [12]], "The crash that this lesson needs has already happened."],
+    ["retries", [[3, "c0", "Write"], [12]], ""],
+    ["persistent-vote", [[2, "n3", "Crash"], [3, "n3", "Crash"], [4, "n3", "Pause"], [4.1, "n2", "Force timeout"], [8]], ""],
+  ]) {
+    await openPredicted(name);
+    await follow(clicks);
+    expect(`other steps in ${name}`, obstacleText(), text);
   }
 
   await openPredicted("election-restriction");

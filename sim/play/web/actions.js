@@ -46,7 +46,7 @@ function notice() {
     return "The simulator has skipped your last action, because it had no target, or the cluster could not recover from it.";
   }
   if (isOverdue && (looks[last.added]?.state === "reserve" || (last.removed !== undefined && isListed(last.removed)))) {
-    return "The membership has not changed. A change needs a leader and a healthy quorum, so try again once the cluster has them.";
+    return "The membership has not changed yet. A change needs a leader and a healthy quorum, and must leave at least one voter.";
   }
   if (!clock.over && clock.now >= story.duration) return "All faults have ended, and the run now checks the recovery.";
   return {

@@ -216,8 +216,11 @@ const CHINESE = {
   "With the fix, your actions do not lead to the lesson's result.": "修复之后，你的操作不会得到本课的结果。",
   "The simulator has skipped your last action, because it had no target, or the cluster could not recover from it.":
     "模拟器跳过了你的上一个操作，因为它没有目标，或者集群将无法从中恢复。",
-  "The membership has not changed. A change needs a leader and a healthy quorum, so try again once the cluster has them.":
-    "成员没有变化。变更需要领导者和健康的多数成员，请等集群具备这些条件后重试。",
+  "The membership has not changed yet. A change needs a leader and a healthy quorum, and must leave at least one voter.":
+    "成员配置尚未改变。变更需要领导者和健康的多数派，并且必须至少留下一个投票者。",
+  "The crash that this lesson needs has already happened.": "本课需要的那次宕机已经发生过了。",
+  "The cluster has lost a member that this lesson relies on.": "集群失去了本课所依赖的一个成员。",
+  "There is no such lesson": "没有这节课",
   "All faults have ended, and the run now checks the recovery.": "所有故障都已结束，现在检查集群能否恢复。",
   "It has lost its vote or its log, so it cannot take part under its ID. Remove it, and add a spare machine.":
     "它丢失了选票或日志，所以不能再以原来的 ID 参与。请移除它，再加入一台备用机器。",

@@ -129,7 +129,9 @@ function isCut(from, to) {
 
 function memberButton(member) {
   const look = looks[member], runs = isUp(look), absent = { reserve: "spare", gone: "removed", rejected: "rejected" }[look.state];
-  const role = say(absent ?? (look.state === "running" ? look.role : look.state));
+  // A small card has room for only one word.
+  const running = isCrowded() && standing(member) === "learner" ? "learner" : look.role;
+  const role = say(absent ?? (look.state === "running" ? running : look.state));
   const button = make("button", { className: `member ${look.role}`, onclick: () => choose({ member }) },
     make("span", { className: "line name" }, make("b", {}, `n${member + 1}`), make("small", {}, say(standing(member))), role),
     ...absent ? [] : cardLines(member));

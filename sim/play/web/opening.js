@@ -36,7 +36,8 @@ function openLesson(name, progress = {}) {
 /// Continues where the user has left a lesson, paused. Without an earlier run, it begins the lesson.
 async function resumeLesson(name) {
   storeRun();
-  const stored = loadRun(name);
+  const isReload = !plan.base && !isTranscript();
+  const stored = (isReload && loadRun(name, runOfTab)) || loadRun(name, storedRun(name));
   if (!stored || await open(stored.base, stored)) return begin(openLesson(name));
   clock.busy = true;
   await checkClients();
@@ -47,8 +48,15 @@ async function resumeLesson(name) {
 /// What has been opened runs at once, unless it waits for the user.
 const begin = async opened => { if (!await opened) runUnlessWaiting(); };
 
-async function openSeed(seed) {
+/// A lesson's own bug does not carry over to other runs.
+function chosenBug() {
   const bug = $("bug").value || null;
+  return bug === lessonNamed(plan.lesson)?.flaw?.fix.bug ? null : bug;
+}
+
+/// Without a seed, this opens one that fails with the current bug.
+async function openSeed(seed) {
+  const bug = seed === null ? $("bug").value || null : chosenBug();
   const drawn = await ask({ draw: { seed, bug } });
   return drawn.error ? complain(drawn.error) : openText(drawn.plan, { bug });
 }
@@ -63,7 +71,7 @@ async function openFile(file) {
 
 async function openStored(name) {
   if (Object.hasOwn(library.transcripts, name)) return openTranscript(name);
-  if (Object.hasOwn(library.plans, name)) return openText(library.plans[name], { bug: $("bug").value || null });
+  if (Object.hasOwn(library.plans, name)) return openText(library.plans[name], { bug: chosenBug() });
   return complain("There is no such trace", name);
 }
 
@@ -110,19 +118,23 @@ function setAddress(fields) {
 
 async function openAddress() {
   const { href, hash } = location, asked = new URLSearchParams(hash.slice(1));
-  let error = null;
+  let problem = null;
   if (asked.has("plan")) {
     const text = await planOf(asked.get("plan")).catch(() => null);
-    error = text === null ? "it is incomplete, or too large" : await openText(text, { bug: asked.get("bug"), link: true });
+    const error = text === null ? "it is incomplete, or too large" : await openText(text, { bug: asked.get("bug"), link: true });
     if (!error) {
       // It stays a link to this run until the first action.
       history.replaceState(null, "", href);
       return runUnlessWaiting();
     }
-  } else if (asked.has("trace") && !await openStored(asked.get("trace"))) {
-    return;
+    problem = ["The link does not contain a valid plan", error];
+  } else if (asked.has("trace")) {
+    if (!await openStored(asked.get("trace"))) return;
+    problem = ["There is no such trace", asked.get("trace")];
+  } else if (asked.get("lesson") && !lessonNamed(asked.get("lesson"))) {
+    problem = ["There is no such lesson", asked.get("lesson")];
   }
   const name = asked.get("lesson") ?? lastLesson.get() ?? about.lessons[0].name;
   await resumeLesson(lessonNamed(name) ? name : "");
-  if (error) complain("The link does not contain a valid plan", error);
+  if (problem) complain(...problem);
 }

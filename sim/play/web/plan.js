@@ -56,10 +56,9 @@ const MAX_PLAN_BYTES = 8 << 20;
 /// The plan as a file. Its last line is the command that replays it.
 const planFile = () => `${story.saved}# make sim PLAN=my.plan ENGINE=raw${plan.bug ? ` BUG=${plan.bug}` : ""}\n`;
 
-/// A plan runs with the bug in its replay command. Without one, it keeps the bug that the user has chosen.
+/// A plan runs with the bug in its replay command.
 function bugOfPlan(text) {
-  const [command] = /^#.*\bmake sim\b.*/m.exec(text) ?? [];
-  if (!command) return plan.lesson ? null : plan.bug;
+  const command = text.match(/^#.*\bmake sim\b.*/gm)?.at(-1) ?? "";
   return /\bBUG=(\S+)/.exec(command)?.[1] ?? null;
 }
 

@@ -257,7 +257,8 @@ const CAMPAIGN_WAIT = 100000;
 async function undo() {
   await idle();
   const last = plan.clicks.at(-1);
-  if (last && !isTranscript()) await restart({ clicks: plan.clicks.slice(0, -1) }, Math.min(clock.now, last.at));
+  const hasSeenDamage = plan.hasSeenDamage && !plan.flawed;
+  if (last && !isTranscript()) await restart({ clicks: plan.clicks.slice(0, -1), hasSeenDamage }, Math.min(clock.now, last.at));
 }
 
 async function endFaults() {

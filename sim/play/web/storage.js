@@ -2,35 +2,38 @@
 
 /// A value in the browser's storage. If the browser blocks that, the value lasts until the page is closed.
 const unstored = new Map();
-const remembered = key => ({
-  get() { try { return unstored.get(key) ?? localStorage.getItem(key); } catch { return null; } },
-  set(value) { try { localStorage.setItem(key, value); unstored.delete(key); } catch { unstored.set(key, value); } },
+const remembered = (key, storage = "localStorage") => ({
+  get() { try { return unstored.get(key) ?? window[storage].getItem(key); } catch { return null; } },
+  set(value) { try { window[storage].setItem(key, value); unstored.delete(key); } catch { unstored.set(key, value); } },
 });
 
 /// Each lesson has its own keys, so that two tabs can work on different ones. The name of free play is "".
 const lastLesson = remembered("quorate-lesson");
-const storedRun = name => remembered(`quorate-run-${name}`);
-const storedTime = name => remembered(`quorate-time-${name}`);
+const storedRun = name => ({ run: remembered(`quorate-run-${name}`), time: remembered(`quorate-time-${name}`) });
 const finishedMark = name => remembered(`quorate-finished-${name}`);
+/// A reload returns to the run of this tab, whatever another one has stored since.
+const runOfTab = { run: remembered("quorate-run", "sessionStorage"), time: remembered("quorate-time", "sessionStorage") };
 
-/// What this tab has last stored. An idle tab must not overwrite the work of another.
-let lastStored = {};
+/// The run that this tab has last stored. An idle tab must not overwrite the work of another.
+let lastStored = null;
 
 function storeRun() {
   if (isTranscript() || clock.isRestarting || !plan.base) return;
-  const name = plan.lesson ?? "", current = { run: JSON.stringify(plan), time: String(clock.now) };
-  if (current.run !== lastStored.run) storedRun(name).set(current.run);
-  if (current.run !== lastStored.run || current.time !== lastStored.time) storedTime(name).set(current.time);
+  const name = plan.lesson ?? "", run = JSON.stringify(plan), shared = storedRun(name);
+  // Merely looking at a link or a file must not replace the user's free play.
+  const isOwn = plan.clicks.length > 0 || plan.base === usual(name) || plan.lesson;
+  if (run !== lastStored) (isOwn ? [runOfTab, shared] : [runOfTab]).forEach(place => place.run.set(run));
+  for (const place of [runOfTab, shared]) if (place.run.get() === run) place.time.set(String(clock.now));
   if (plan.isDone) finishedMark(name).set("yes");
-  lastStored = current;
+  lastStored = run;
 }
 
-/// Returns the stored plan of a lesson and its time, unless there is none that can be read.
-function loadRun(name) {
+/// Returns the plan of a lesson and its time, if this place has one that can be read.
+function loadRun(name, place) {
   try {
-    const stored = JSON.parse(storedRun(name).get());
+    const stored = JSON.parse(place.run.get());
     const isValid = typeof stored.base === "string" && [stored.clicks, stored.warnings].every(Array.isArray);
-    return isValid ? { ...stored, lesson: name || null, start: Math.max(Number(storedTime(name).get()) || 0, 0) } : null;
+    return isValid && stored.lesson === (name || null) ? { ...stored, start: Math.max(Number(place.time.get()) || 0, 0) } : null;
   } catch {
     return null;
   }

@@ -25,7 +25,10 @@ function obstacle(lesson) {
   if (plan.isDone || (plan.flawed && plan.hasSeenDamage)) return null;
   if (plan.flawed && lesson.flaw.fix.bug && plan.bug !== lesson.flaw.fix.bug) return "This lesson needs its planted bug.";
   if (clock.over) return "The run has ended without the lesson's result.";
-  if (told.spoiled !== null && clock.now >= told.spoiled + RESULT_WAIT) return "After these steps, the task can no longer be done.";
+  if (told.spoiled !== null && clock.now >= told.spoiled + RESULT_WAIT) {
+    return lesson.name === "retries" ? "The crash that this lesson needs has already happened." : "After these steps, the task can no longer be done.";
+  }
+  if (looks.some(({ state }) => state === "gone" || state === "rejected")) return "The cluster has lost a member that this lesson relies on.";
   const isReplayOver = plan.hasSeenDamage && clock.now > plan.clicks.at(-1)?.at + REPLAY_WAIT;
   return isReplayOver ? "With the fix, your actions do not lead to the lesson's result." : null;
 }
@@ -88,7 +91,7 @@ function lessonParts(lesson) {
   if (plan.hasSeenDamage) {
     const step = plan.flawed ? paragraph(null, taskButton("fix", words.fix, replayWithFix))
       : paragraph("Task", say("Watch your actions again, now with the fix."));
-    return [paragraph(plan.flawed ? "What happened" : "Before the fix", words.damage), step, ...plan.flawed ? [] : [wayBack(lesson)], reading];
+    return [paragraph(plan.flawed ? "What happened" : "Before the fix", words.damage), step, plan.flawed ? paragraph(null, startOverButton()) : wayBack(lesson), reading];
   }
   const idea = paragraph(null, words.idea), task = paragraph("Task", words.task);
   if (plan.prediction === null) {

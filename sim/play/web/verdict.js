@@ -22,6 +22,7 @@ function conclude(end) {
 /// Shows an error, and returns it.
 function complain(...parts) {
   announced = { parts };
+  $("more").open = false; // It would cover the text.
   announce();
   return parts.at(-1);
 }
