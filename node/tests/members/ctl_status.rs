@@ -362,7 +362,7 @@ fn a_member_that_waits_for_a_quorum_blames_no_running_member() {
     start_all(&mut members);
     let mut added = Server::joining("new", |peer| {
         let add = format!("member add new --learner --peer-urls={peer}");
-        wait_for(|| ctl(&members[0], &add), 0, "added to cluster");
+        wait_for(|| ctl(&members[0], &add), 0, "added as learner");
         format!("new={peer},m0={},m1={}", members[0].peer_url, members[1].peer_url)
     });
     members[1].kill();
