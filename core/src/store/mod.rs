@@ -93,7 +93,7 @@ pub use self::snapshot::{Blocks, Capture, Reader};
 pub use self::snapshot_file::SnapshotFile;
 pub use self::steps::{AppliedStep, Applier};
 pub use self::usage::{Usage, UsageEntry, UsageOrder, UsageQuery, UsageReport, UsageScan};
-pub use self::v2::V2Limits;
+pub use self::v2::{V2Limits, V2WatcherId, V2Watchers};
 pub use crate::api::v2_path;
 
 use self::alarms::Alarms;

@@ -83,18 +83,18 @@ impl History {
         recursive: bool,
         since: u64,
     ) -> Result<Option<&V2Event>, V2Error> {
+        let dir = prefix(path);
+        Ok(self.since(since)?.find(|event| matches_watch(event, path, &dir, recursive)))
+    }
+
+    /// Returns the events from the index `since` on, unless some are no longer retained.
+    pub(super) fn since(&self, since: u64) -> Result<impl Iterator<Item = &V2Event>, V2Error> {
         let first = self.events.front().map_or(0, index);
         let Some(skipped) = since.checked_sub(first) else {
             let cause = format!("the requested history has been cleared [{first}/{since}]");
             return Err(V2Reason::HistoryCleared.with_cause(cause));
         };
-        let skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
-        let dir = prefix(path);
-        Ok(self
-            .events
-            .iter()
-            .skip(skipped)
-            .find(|event| matches_watch(event, path, &dir, recursive)))
+        Ok(self.events.iter().skip(usize::try_from(skipped).unwrap_or(usize::MAX)))
     }
 
     /// Returns the rows of all events.
@@ -111,7 +111,7 @@ impl History {
 }
 
 /// Whether a watch on `path` receives `event`. That includes the removal of an ancestor directory.
-fn matches_watch(event: &V2Event, path: &str, dir: &str, recursive: bool) -> bool {
+pub(super) fn matches_watch(event: &V2Event, path: &str, dir: &str, recursive: bool) -> bool {
     let Some(node) = event.node.as_ref().filter(|_| !event.silent) else { return false };
     let is_gone = matches!(event.action(), V2Action::V2Delete | V2Action::V2Expire);
     let inside = node.path.strip_prefix(dir).filter(|_| recursive);

@@ -25,6 +25,7 @@ mod change;
 mod history;
 mod load;
 mod tree;
+mod watchers;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -37,6 +38,7 @@ use crate::api::{Response, V2Error, V2Response};
 use crate::audit;
 
 pub use self::history::V2Limits;
+pub use self::watchers::{V2WatcherId, V2Watchers};
 
 use self::history::History;
 use self::tree::Tree;

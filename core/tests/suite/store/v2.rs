@@ -1,12 +1,14 @@
 //! The v2 store.
 
+use std::collections::BTreeSet;
+
 use quorate_core::api::etcdserverpb::{AlarmMember, AlarmType};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Change, V2Delete, V2Event, V2Node, V2Put};
 use quorate_core::api::{RequestError, V2Response};
 use quorate_core::request::{self, LARGEST_REQUEST_BYTES, RequestLimits};
-use quorate_core::store::{Fact, v2_path};
+use quorate_core::store::{Fact, V2Watchers, v2_path};
 use quorate_core::types::Seconds;
 use quorate_testkit::store::harness::{Node, load, request_id};
 use quorate_testkit::store::v2::{apply_change, world};
@@ -173,6 +175,47 @@ fn a_wait_can_outlast_the_event_history() {
         (response.next_watch_index(since), summary(&response).starts_with("V2_SET /a=2")),
         (1203, true)
     );
+}
+
+#[test]
+fn a_change_wakes_exactly_the_watchers_that_receive_it() {
+    let paths = ["/", "/a", "/a/b", "/a/b/c", "/a/_hidden", "/a/_hidden/c", "/a.b", "/ab", "/z"];
+    let all = Vec::from_iter(paths.iter().flat_map(|path| [(*path, false), (*path, true)]));
+    let (mut node, mut watchers) = (Node::new(), V2Watchers::default());
+    for (path, recursive) in &all {
+        watchers.add(path, *recursive, (*path, *recursive));
+    }
+    let removed = watchers.add("/a", true, ("a removed watcher", true));
+    watchers.remove(&removed);
+    let delete = || Change::Delete(V2Delete { recursive: true, ..V2Delete::default() });
+    let puts = ["/a/b/c", "/a/_hidden/c", "/ab", "/a.b"].map(|path| (path, Change::Put(put(""))));
+    let deletes = ["/a/b", "/ab", "/a"].map(|path| (path, delete()));
+    for (index, (path, change)) in (1..).zip(puts.into_iter().chain(deletes)) {
+        apply_change(&mut node, path, change);
+        let mut woken = BTreeSet::new();
+        watchers.announce(&node.store, |watcher, since| {
+            assert_eq!(since, index);
+            woken.insert(*watcher);
+        });
+        let receives = |(path, recursive): &(&str, bool)| {
+            summary(&node.store.v2_event(path, *recursive, index)) != "nothing"
+        };
+        assert_eq!(woken, all.iter().copied().filter(receives).collect(), "{path}");
+    }
+}
+
+#[test]
+fn all_watchers_are_woken_if_the_history_has_dropped_unannounced_events() {
+    let (mut node, mut watchers) = (Node::new(), V2Watchers::default());
+    watchers.add("/a", false, ());
+    let mut woken = Vec::new();
+    for puts in [900, 900, 1100, 1] {
+        for _ in 0..puts {
+            apply_change(&mut node, "/n", Change::Put(put("")));
+        }
+        watchers.announce(&node.store, |(), since| woken.push(since));
+    }
+    assert_eq!(woken, [1801]);
 }
 
 #[test]

@@ -33,10 +33,10 @@ use quorate_core::member::{
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::Limits;
-use quorate_core::store::{Held, Store, Values};
+use quorate_core::store::{Held, Store, V2Watchers, Values};
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 use self::calls::Calls;
 use self::disk_health::{HUNG, PeerReports};
@@ -128,6 +128,8 @@ pub(crate) struct Member {
     pub log_requests: LogRequests,
     /// Signaled when v2 keys may have changed. `true` means that no further changes will come.
     pub v2_changes: watch::Sender<bool>,
+    /// Each v2 watcher has a channel for the index at which it resumes.
+    pub v2_watchers: parking_lot::Mutex<V2Watchers<mpsc::Sender<u64>>>,
     /// The v2 store statistics.
     pub v2_counts: Arc<Counts>,
     pub metrics: Arc<Metrics>,
@@ -203,6 +205,7 @@ impl Member {
             drain: Drain::default(),
             removed: Notify::new(),
             v2_changes: watch::Sender::new(false),
+            v2_watchers: parking_lot::Mutex::default(),
             v2_counts: Counts::new(),
             metrics: Metrics::new(flags.extensive_metrics),
             leader_timeout: TICK

@@ -37,6 +37,7 @@ use crate::link::Peers;
 use crate::member::Member;
 
 pub(crate) use self::expiry::expire_keys;
+pub(crate) use self::wait::wake_watchers;
 
 /// The member and client credentials of one request.
 struct Session {

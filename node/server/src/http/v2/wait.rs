@@ -4,6 +4,7 @@
 //! nothing. The event follows when it occurs. After five minutes, the response ends without one and
 //! the client retries.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,13 +15,15 @@ use hyper::body::Frame;
 use quorate_common::http::response::json as page;
 use quorate_core::api::{Failure, V2Response};
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse, V2Wait};
-use tokio::sync::watch::Receiver;
+use quorate_core::store::V2WatcherId;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
 
 use super::Session;
 use super::keys::{add_headers, failure, json, rejected};
+use crate::member::Member;
 use crate::metrics::v2;
 
 /// Matches etcd's limit.
@@ -29,8 +32,9 @@ const MAX_WAIT: Duration = Duration::from_secs(300);
 struct Waiter {
     session: Session,
     wait: V2Wait,
-    /// Signaled whenever a key may have changed. `true` means that no further changes will come.
-    changes: Receiver<bool>,
+    id: V2WatcherId,
+    /// The index of the first event that may match.
+    wakeups: mpsc::Receiver<u64>,
     /// The result of the last check, if it has not been sent yet.
     pending: Option<V2Response>,
     deadline: Instant,
@@ -40,15 +44,35 @@ struct Waiter {
     _counted: v2::WaitGuard,
 }
 
+/// Wakes the watchers of each change, and all of them when the member stops.
+pub(crate) async fn wake_watchers(member: Arc<Member>) {
+    let mut changes = member.v2_changes.subscribe();
+    while !*changes.borrow_and_update() {
+        announce(&member);
+        changes.changed().await.expect("the member has the sender");
+    }
+    member.v2_watchers.lock().wakers().for_each(|waker| wake(waker, 0));
+}
+
+fn announce(member: &Member) {
+    let store = member.store();
+    member.v2_watchers.lock().announce(&store, wake);
+}
+
+/// If an earlier wakeup is still unread, the watcher finds this event from there.
+fn wake(waker: &mpsc::Sender<u64>, index: u64) {
+    let _ = waker.try_send(index);
+}
+
 /// Serves a request with `wait=true`.
 pub(crate) async fn serve(session: Session, wait: V2Wait, is_stream: bool) -> Response<Body> {
-    // Subscribe before the first check, so that no change is missed.
-    let changes = session.member.v2_changes.subscribe();
+    let (waker, wakeups) = mpsc::channel(1);
+    let id = session.member.v2_watchers.lock().add(&wait.path, wait.recursive, waker);
     let _counted = session.member.v2_counts.begin_wait();
     let deadline = Instant::now() + MAX_WAIT;
     let (pending, has_ended) = (None, false);
     let mut waiter =
-        Waiter { session, wait, changes, pending, deadline, is_stream, has_ended, _counted };
+        Waiter { session, wait, id, wakeups, pending, deadline, is_stream, has_ended, _counted };
     let first = match waiter.check().await {
         Ok(first) => first,
         Err(error) => return failure(&error, waiter.session.member.store().v2_index()),
@@ -56,7 +80,7 @@ pub(crate) async fn serve(session: Session, wait: V2Wait, is_stream: bool) -> Re
     if let Err(rejection) = &first.outcome {
         return rejected(rejection, first.index);
     }
-    let (index, member) = (first.index, std::sync::Arc::clone(&waiter.session.member));
+    let (index, member) = (first.index, Arc::clone(&waiter.session.member));
     waiter.pending = Some(first);
     let events = stream::unfold(waiter, |mut waiter| async move {
         let event = waiter.next().await?;
@@ -85,10 +109,11 @@ impl Waiter {
             let result = match self.pending.take() {
                 Some(result) => result,
                 None => {
-                    let changed = timeout_at(self.deadline, self.changes.changed()).await;
-                    if !matches!(changed, Ok(Ok(()))) || *self.changes.borrow_and_update() {
+                    if *self.session.member.v2_changes.borrow() {
                         return None;
                     }
+                    let index = timeout_at(self.deadline, self.wakeups.recv()).await.ok()??;
+                    self.wait.since = self.wait.since.max(index);
                     self.check().await.ok()?
                 }
             };
@@ -102,5 +127,11 @@ impl Waiter {
             }
         }
         None
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.session.member.v2_watchers.lock().remove(&self.id);
     }
 }
