@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `single`, `cluster`, `leadership_transfer`, `startup_errors`, `metrics` | startup, operation and shutdown of one or three members |
 //! | `greedy`, `memory`, `limits` | clients that use too many resources; configured limits |
+//! | `scaling` | allocations that must not grow with the number of watchers or users |
 //! | `prometheus`, `profile` | a real Prometheus, with etcd's dashboards and alerts; CPU profiles |
 //! | `alerts`, `request_log`, `descriptors` | the packaged alert rules; `--log-requests`; running out of file descriptors |
 //! | `discovery` | bootstrapping a cluster by discovery |
@@ -138,6 +139,8 @@ mod restore;
 mod results;
 mod rolling_migration;
 mod salvage;
+#[cfg(debug_assertions)] // Only these builds count allocations.
+mod scaling;
 mod secrets;
 mod shutdown;
 mod single;

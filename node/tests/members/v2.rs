@@ -153,7 +153,7 @@ fn random_requests_get_the_same_responses_as_from_etcd() {
 }
 
 /// Starts a long-polling request. Returns the stream and the response headers.
-fn start_watch(server: &Server, path: &str) -> (TcpStream, String) {
+pub(crate) fn start_watch(server: &Server, path: &str) -> (TcpStream, String) {
     let address = server.client_url.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
@@ -165,7 +165,7 @@ fn start_watch(server: &Server, path: &str) -> (TcpStream, String) {
     (stream, String::from_utf8(head).unwrap())
 }
 
-fn read_body(mut stream: TcpStream) -> String {
+pub(crate) fn read_body(mut stream: TcpStream) -> String {
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
     text

@@ -209,7 +209,7 @@ impl Auth {
         if permission.key.is_empty() || range.is_empty() {
             return Err(RequestError::InvalidAuthManagement);
         }
-        let mut role = self.roles.get(name).ok_or(RequestError::RoleNotFound)?.as_ref().clone();
+        let mut role = self.roles.get(name).ok_or(RequestError::RoleNotFound)?.clone();
         // Copied: a decoded message refers to the whole entry.
         role.insert(range_key(&permission.key, &permission.range_end), permission.perm_type);
         let bytes = role.keys().map(|(key, end)| ITEM_OVERHEAD + key.len() + end.len());
@@ -219,7 +219,7 @@ impl Auth {
 
     fn revoke_permission(&mut self, revoke: &AuthRoleRevokePermissionRequest) -> Changed {
         let name = revoke.role.as_str();
-        let mut role = self.roles.get(name).ok_or(RequestError::RoleNotFound)?.as_ref().clone();
+        let mut role = self.roles.get(name).ok_or(RequestError::RoleNotFound)?.clone();
         let removed = role.remove(&range_key(&revoke.key, &revoke.range_end));
         removed.ok_or(RequestError::PermissionNotGranted)?;
         Ok(self.change_role(name, role))
@@ -231,11 +231,6 @@ impl Auth {
         let replaced = self.put_role(name, Some(role));
         self.refresh_permissions(name);
         vec![replaced]
-    }
-
-    fn users_with(&self, role: &str) -> Vec<Arc<str>> {
-        let with = self.users.iter().filter(|(_, user)| user.roles.contains(role));
-        with.map(|(name, _)| Arc::clone(name)).collect()
     }
 
     fn remove_user_role(&mut self, name: &str, role: &str) -> Replaced {
@@ -259,8 +254,8 @@ impl Auth {
     fn put_role(&mut self, name: &str, role: Option<Permissions>) -> Replaced {
         let before = self.role_row(name);
         match role {
-            Some(role) => drop(self.roles.insert(Arc::from(name), Arc::new(role))),
-            None => drop(self.roles.remove(name)),
+            Some(role) => self.roles.insert_mut(Arc::from(name), role),
+            None => _ = self.roles.remove_mut(name),
         }
         (before, self.role_row(name))
     }

@@ -13,6 +13,9 @@
 //! verified, and a user the revision of its last password change. Older logins are invalid, so
 //! tokens need not be revoked when a password changes or a user name is reused.
 //!
+//! The watch hub holds the previous state during each change. So the maps share their structure with
+//! their copies, and a change takes logarithmic time.
+//!
 //! Invariants:
 //! - Every role of a user exists, except possibly `root`, which implies all permissions.
 //! - A user's permissions are the union of those of its roles.
@@ -32,6 +35,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use self::effective::{EffectivePermissions, Roles, SharedPermissions};
 use crate::api::RequestError;
@@ -51,8 +55,10 @@ pub struct Auth {
     revision: u64,
     /// Logins before this auth revision, at which auth was last disabled, are invalid.
     since: u64,
-    users: BTreeMap<Arc<str>, Arc<User>>,
-    roles: BTreeMap<Arc<str>, Arc<Permissions>>,
+    users: RedBlackTreeMapSync<Arc<str>, User>,
+    roles: RedBlackTreeMapSync<Arc<str>, Permissions>,
+    /// Each role with each user that has it.
+    grants: RedBlackTreeSetSync<(Arc<str>, Arc<str>)>,
     permissions: SharedPermissions,
 }
 
@@ -80,9 +86,10 @@ impl Auth {
             enabled: false,
             revision: 1,
             since: 0,
-            users: BTreeMap::new(),
-            roles: BTreeMap::new(),
-            permissions: BTreeMap::new(),
+            users: RedBlackTreeMapSync::new_sync(),
+            roles: RedBlackTreeMapSync::new_sync(),
+            grants: RedBlackTreeSetSync::new_sync(),
+            permissions: RedBlackTreeMapSync::new_sync(),
         }
     }
 

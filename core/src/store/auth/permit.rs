@@ -213,7 +213,7 @@ impl Auth {
             Subject::Anonymous | Subject::System => return Err(RequestError::UserEmpty),
             Subject::Invalid => return Err(RequestError::InvalidToken),
         };
-        let user = self.users.get(&login.user).map(|user| &**user);
+        let user = self.users.get(&login.user);
         let Some(revision) = login.revision else { return Ok((login, user)) };
         let since = user.map_or(u64::MAX, |user| user.since).max(self.since);
         if revision < since { Err(RequestError::InvalidToken) } else { Ok((login, user)) }

@@ -59,7 +59,7 @@ impl Auth {
                     let (key, end) = (copy(&it.key), copy(&it.range_end));
                     ((key, end), it.perm_type)
                 });
-                self.roles.insert(Arc::from(name), Arc::new(role.collect()));
+                self.roles.insert_mut(Arc::from(name), role.collect());
                 self.role_row(name)
             }
             RowKey::User(name) => {
