@@ -113,7 +113,10 @@ impl<E: LogEntry> Log<E> {
             bytes += entry.size() + 1;
             fits
         };
-        self.entries.range(position.min(self.entries.len())..).take_while(fits).cloned().collect()
+        let later = self.entries.range(position.min(self.entries.len())..);
+        // With a known length, the result is allocated only once.
+        let count = later.clone().take_while(fits).count();
+        later.take(count).cloned().collect()
     }
 
     /// Appends a leader's new entry, which `entry` builds from the ID assigned to it.

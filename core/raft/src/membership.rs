@@ -8,6 +8,7 @@
 //!   {a b c}  -->  {a b c} and {b c d}  -->  {b c d}
 //! ```
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -17,8 +18,14 @@ use crate::{NodeId, ProposeError};
 
 /// The voters of a cluster, which the paper calls its configuration, and its learners.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
+pub struct Membership(Box<Nodes>);
+
+/// Boxed, so that it does not double the size of every log entry.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Membership {
+#[cfg_attr(feature = "serde", serde(rename = "Membership"))]
+struct Nodes {
     incoming: BTreeSet<NodeId>,
     outgoing: BTreeSet<NodeId>,
     learners: BTreeSet<NodeId>,
@@ -38,22 +45,22 @@ impl Membership {
         incoming: impl IntoIterator<Item = NodeId>,
     ) -> Self {
         let (incoming, outgoing) = (incoming.into_iter().collect(), outgoing.into_iter().collect());
-        Self { incoming, outgoing, ..Self::default() }
+        Self(Box::new(Nodes { incoming, outgoing, ..Nodes::default() }))
     }
 
     /// Sets the nodes that receive the log without voting (thesis §4.2.1). Incoming voters among
     /// them remain voters.
     #[must_use]
     pub fn with_learners(mut self, learners: impl IntoIterator<Item = NodeId>) -> Self {
-        self.learners = learners.into_iter().filter(|id| !self.incoming.contains(id)).collect();
+        self.0.learners = learners.into_iter().filter(|id| !self.0.incoming.contains(id)).collect();
         self
     }
 
     /// Appends the membership to `buffer`, for a driver that does not use serde. Storing only the
     /// voters would lose the learners, and the mark that makes a new leader complete a change.
     pub fn encode(&self, buffer: &mut impl BufMut) {
-        buffer.put_u8(self.auto_leave.into());
-        for set in [&self.incoming, &self.outgoing, &self.learners] {
+        buffer.put_u8(self.0.auto_leave.into());
+        for set in [&self.0.incoming, &self.0.outgoing, &self.0.learners] {
             buffer.put_u64(set.len() as u64);
             set.iter().for_each(|id| buffer.put_u64(id.0));
         }
@@ -65,18 +72,20 @@ impl Membership {
         let mut set = || -> Option<BTreeSet<NodeId>> {
             (0..buffer.try_get_u64().ok()?).map(|_| buffer.try_get_u64().ok().map(NodeId)).collect()
         };
-        Some(Self { incoming: set()?, outgoing: set()?, learners: set()?, auto_leave })
+        let nodes = Nodes { incoming: set()?, outgoing: set()?, learners: set()?, auto_leave };
+        Some(Self(Box::new(nodes)))
     }
 
     /// Returns the first step of a change that completes automatically.
     pub(crate) fn step_toward(&self, target: Self) -> Result<Self, ProposeError> {
-        if target.is_joint() || target.incoming.is_empty() {
+        if target.is_joint() || target.0.incoming.is_empty() {
             Err(ProposeError::InvalidTarget)
-        } else if target.incoming == self.incoming {
+        } else if target.0.incoming == self.0.incoming {
             Ok(target)
         } else if !self.is_joint() {
-            Ok(Self { outgoing: self.incoming.clone(), auto_leave: true, ..target })
-        } else if self.auto_leave {
+            let outgoing = self.0.incoming.clone();
+            Ok(Self(Box::new(Nodes { outgoing, auto_leave: true, ..*target.0 })))
+        } else if self.0.auto_leave {
             Err(ProposeError::ChangePending)
         } else {
             Err(ProposeError::InvalidChange)
@@ -85,30 +94,30 @@ impl Membership {
 
     /// Returns the second step of such a change.
     pub(crate) fn automatic_step(&self) -> Option<Self> {
-        self.auto_leave.then(|| Self::new(self.incoming.clone()).with_learners(self.learners()))
+        self.0.auto_leave.then(|| Self::new(self.0.incoming.clone()).with_learners(self.learners()))
     }
 
     /// Whether `next` enters or leaves joint consensus, which are the only safe steps.
     pub(crate) fn can_change_to(&self, next: &Self) -> bool {
         if self.is_joint() {
-            !next.is_joint() && next.incoming == self.incoming
+            !next.is_joint() && next.0.incoming == self.0.incoming
         } else {
-            next.outgoing == self.incoming && !next.incoming.is_empty()
+            next.0.outgoing == self.0.incoming && !next.0.incoming.is_empty()
         }
     }
 }
 
 impl Quorum for Membership {
     fn incoming(&self) -> &BTreeSet<NodeId> {
-        &self.incoming
+        &self.0.incoming
     }
 
     fn outgoing(&self) -> &BTreeSet<NodeId> {
-        &self.outgoing
+        &self.0.outgoing
     }
 
     fn learners(&self) -> impl Iterator<Item = NodeId> {
-        self.learners.iter().copied()
+        self.0.learners.iter().copied()
     }
 }
 

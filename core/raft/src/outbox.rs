@@ -7,7 +7,7 @@
 //! A vote or an acknowledgment stays here until the driver confirms the write that it depends on.
 //! The driver cannot send it too early, because it does not have it yet.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::{Envelope, Message, NodeId, Output, SnapshotTask, Term};
@@ -29,8 +29,8 @@ pub(crate) enum WaitFor {
 pub(crate) struct Outbox<E, M> {
     from: NodeId,
     queued: Vec<(WaitFor, Envelope<E, M>)>,
-    /// Messages by the number of the write that they wait for.
-    held: BTreeMap<u64, Vec<Envelope<E, M>>>,
+    /// Messages with the number of the write that they wait for, in the order of those numbers.
+    held: VecDeque<(u64, Envelope<E, M>)>,
     ready: Vec<Envelope<E, M>>,
     tasks: Vec<SnapshotTask>,
     /// The last write passed to the driver.
@@ -46,7 +46,7 @@ impl<E, M> Outbox<E, M> {
         Self {
             from,
             queued: Vec::new(),
-            held: BTreeMap::new(),
+            held: VecDeque::new(),
             ready: Vec::new(),
             tasks: Vec::new(),
             requested: 0,
@@ -85,10 +85,8 @@ impl<E, M> Outbox<E, M> {
     /// Releases the messages that waited for write `number` or an earlier one.
     pub(crate) fn persisted(&mut self, number: u64) {
         self.durable = self.durable.max(number);
-        while let Some(first) = self.held.first_entry()
-            && *first.key() <= self.durable
-        {
-            self.ready.append(&mut first.remove());
+        while let Some((_, envelope)) = self.held.pop_front_if(|(write, _)| *write <= number) {
+            self.ready.push(envelope);
         }
     }
 
@@ -104,7 +102,8 @@ impl<E, M> Outbox<E, M> {
             if write <= self.durable {
                 emit(Output::Send(envelope));
             } else {
-                self.held.entry(write).or_default().push(envelope);
+                let position = self.held.partition_point(|(earlier, _)| *earlier <= write);
+                self.held.insert(position, (write, envelope));
             }
         }
         self.tasks.drain(..).for_each(|task| emit(Output::Snapshot(task)));
@@ -116,6 +115,6 @@ impl<E, M> Outbox<E, M> {
     }
 
     pub(crate) fn held_messages(&self) -> usize {
-        self.held.values().map(Vec::len).sum()
+        self.held.len()
     }
 }

@@ -72,7 +72,8 @@ impl MemoryStorage {
             self.save_snapshot(staged);
         }
         if let Some(first) = write.entries.first() {
-            self.entries.truncate(self.entries.partition_point(|it| it.id.index < first.id.index));
+            let earlier = first.id.index.0.saturating_sub(self.base.index.next().0);
+            self.entries.truncate(earlier as usize);
         }
         self.entries.extend_from_slice(&write.entries);
     }
