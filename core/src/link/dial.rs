@@ -128,8 +128,11 @@ impl Dialler {
     /// Resets the backoff once a connection is stable. Returns the event to log, if any.
     pub(crate) fn on_stable(&mut self) -> Option<LinkNotice> {
         self.backoff = MIN_BACKOFF;
-        let is_news = self.has_responded && !core::mem::take(&mut self.reported).is_empty();
-        is_news.then_some(LinkNotice::Reached)
+        if !self.has_responded || self.reported.is_empty() {
+            return None;
+        }
+        self.reported.clear();
+        Some(LinkNotice::Reached)
     }
 
     /// Records that an attempt failed, or that its connection closed early. Returns the address and

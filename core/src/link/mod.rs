@@ -362,6 +362,9 @@ impl Link {
         let drained = |conn: &Connection| conn.is_silent(self.now, self.scale.ticks(DRAIN_TIMEOUT));
         // In each direction, one replaced connection may keep draining.
         let is_obsolete = |conn: &&Connection| newer(conn) > 1 || newer(conn) == 1 && drained(conn);
+        if !self.open.iter().any(|conn| is_obsolete(&conn)) {
+            return; // The common case.
+        }
         let obsolete: Vec<_> = self.open.iter().filter(is_obsolete).map(|conn| conn.id).collect();
         self.open.retain(|conn| !obsolete.contains(&conn.id));
         out.extend(obsolete.into_iter().map(Output::Close));

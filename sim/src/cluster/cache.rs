@@ -73,7 +73,6 @@ fn change(
 ) -> bool {
     let Some(running) = cluster.hosts[member].running() else { return false };
     let store = &mut running.store;
-    let in_memory = |store: &Store| store.records_in_memory().map(|it| it.0).collect::<Vec<_>>();
     let (before, bytes_before) = (in_memory(store), store.cached_bytes());
     let was_full = step(store);
     let after = in_memory(store);
@@ -88,6 +87,13 @@ fn change(
     let change = CacheChange { bytes_before, was_full, evicted, admitted };
     cluster.report(hooks.checker.on_cache_change(cluster, member, &change));
     was_full
+}
+
+fn in_memory(store: &Store) -> Vec<Revision> {
+    let mut revisions = Vec::new();
+    // `collect` would step through the nested iterators one item at a time, which is slower.
+    store.records_in_memory().for_each(|(at, _)| revisions.push(at));
+    revisions
 }
 
 /// Returns the revisions that only `all` has. Both lists are sorted.

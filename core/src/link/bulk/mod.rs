@@ -192,6 +192,9 @@ impl Channel {
         if let Some(id) = self.window.request_ack(self.queue.position(), now) {
             return Some(BulkFrame::AckRequest(id));
         }
+        if self.queue.is_all_sent() {
+            return None; // The common case.
+        }
         let fragment = self.queue.next_fragment(self.window.fragment_bytes(now)?, now)?;
         self.window.on_sent(fragment.bytes.len() + FRAGMENT_OVERHEAD, fragment.is_last, now);
         Some(BulkFrame::Fragment(fragment))

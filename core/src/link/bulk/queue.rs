@@ -171,9 +171,6 @@ impl Queue {
 
     /// Returns the index of the next message, after dropping proposals that no client waits for.
     fn next_unsent(&mut self, now: Duration) -> Option<usize> {
-        if self.sent.message == self.next_number {
-            return None; // The common case.
-        }
         let index = self.messages.partition_point(|queued| queued.number < self.sent.message);
         loop {
             let next = self.messages.get(index)?;
@@ -187,6 +184,10 @@ impl Queue {
             self.bytes -= next.bytes;
             self.messages.remove(index);
         }
+    }
+
+    pub(crate) fn is_all_sent(&self) -> bool {
+        self.sent.message == self.next_number
     }
 
     pub(crate) fn position(&self) -> Position {
