@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 use std::thread;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate_core::random::Random;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::common::cluster::{assert_equal, leader, started};
 use crate::common::etcd::{Release, is_installed};
-use crate::common::{Server, send_http, wait};
+use crate::common::{SOON, Server, send_http, wait};
 
 const REQUESTS: usize = 2000;
 const V2: &str = "--enable-v2";
@@ -261,6 +262,30 @@ fn only_root_may_use_v2_while_auth_is_enabled() {
         assert_eq!(status("root:no", path), 401, "{path}");
         assert_eq!(server.get(path).0, 401, "{path}");
     }
+}
+
+#[test]
+fn a_watch_keeps_its_token_alive_and_ends_when_it_loses_access() {
+    let server = start_v2_server(&["--bcrypt-cost=4", "--auth-token-ttl=3"]);
+    let root = r#"{"name":"root","password":"pw"}"#;
+    let (anonymous, _) = start_watch(&server, "/v2/keys/a?wait=true");
+    anonymous.set_read_timeout(Some(SOON)).unwrap();
+    assert_eq!(server.post("/v3/auth/user/add", root).0, 200);
+    assert_eq!(server.post("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#).0, 200);
+    assert_eq!(server.post("/v3/auth/enable", "{}").0, 200);
+    assert_eq!(read_body(anonymous), "");
+
+    let login: Value = serde_json::from_str(&server.post("/v3/auth/authenticate", root).1).unwrap();
+    let header = format!("Authorization: {}", login["token"].as_str().unwrap());
+    let url = &server.client_url;
+    thread::scope(|scope| {
+        let watch =
+            scope.spawn(|| send_http(url, "GET /v2/keys/a?wait=true&waitIndex=1", &header, ""));
+        // An unused token would expire meanwhile.
+        thread::sleep(Duration::from_secs(5));
+        assert_eq!(send_http(url, "PUT /v2/keys/a?value=1", &header, "").unwrap().0, 201);
+        assert!(watch.join().unwrap().unwrap().1.contains(r#""key":"/a""#));
+    });
 }
 
 /// Paths and names become backend keys, which fjall limits to 64 KiB.

@@ -14,7 +14,7 @@
 //! tokens need not be revoked when a password changes or a user name is reused.
 //!
 //! The watch hub holds the previous state during each change. So the maps share their structure with
-//! their copies, and a change takes logarithmic time.
+//! their copies, and a change visits only the users and roles that it concerns.
 //!
 //! Invariants:
 //! - Every role of a user exists, except possibly `root`, which implies all permissions.

@@ -263,7 +263,7 @@ impl Auth {
         let login = subject.login().ok_or(RequestError::UserEmpty)?;
         let user = self.users.get(&login.user);
         let can_read = |user: &User| user.permissions.is_root || user.permissions.read.covers(keys);
-        if !user.is_some_and(|user| can_read(user)) {
+        if !user.is_some_and(can_read) {
             return Err(RequestError::PermissionDenied);
         }
         self.resolve_user(subject).map(drop)

@@ -126,7 +126,8 @@ pub(crate) struct Member {
     pub slow: SlowLog,
     /// The client requests that are logged at any level.
     pub log_requests: LogRequests,
-    /// Signaled when v2 keys may have changed. `true` means that no further changes will come.
+    /// Signaled when v2 keys or the auth state may have changed. `true` means that no further
+    /// changes will come.
     pub v2_changes: watch::Sender<bool>,
     /// Each v2 watcher has a channel for the index at which it resumes.
     pub v2_watchers: parking_lot::Mutex<V2Watchers<mpsc::Sender<u64>>>,

@@ -200,7 +200,8 @@ fn serve(
         tokio::spawn(critical(check_directories(Arc::clone(&member), directories)));
         tokio::spawn(critical(raise_state_alarms(Arc::clone(&member))));
         tokio::spawn(critical(v2::expire_keys(Arc::clone(&member))));
-        tokio::spawn(critical(v2::wake_watchers(Arc::clone(&member))));
+        let token_ttl = config.auth.ttl;
+        tokio::spawn(critical(v2::wake_watchers(Arc::clone(&member), token_ttl)));
         tokio::spawn(critical(wake_hub_for_leader(Arc::clone(&member))));
         let tls = [security.clients.clone(), security.members.clone()];
         tokio::spawn(critical(follow_certificates(Arc::clone(&member), tls)));

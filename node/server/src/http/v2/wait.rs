@@ -28,6 +28,7 @@ use crate::metrics::v2;
 
 /// Matches etcd's limit.
 const MAX_WAIT: Duration = Duration::from_secs(300);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
 struct Waiter {
     session: Session,
@@ -44,19 +45,28 @@ struct Waiter {
     _counted: v2::WaitGuard,
 }
 
-/// Wakes the watchers of each change, and all of them when the member stops.
-pub(crate) async fn wake_watchers(member: Arc<Member>) {
+/// Wakes the watchers of each change. All watchers check their access again after an auth change,
+/// and often enough to keep their tokens alive.
+pub(crate) async fn wake_watchers(member: Arc<Member>, token_ttl: Duration) {
     let mut changes = member.v2_changes.subscribe();
+    let interval = (token_ttl / 3).clamp(MIN_CHECK_INTERVAL, MAX_WAIT);
+    let mut next_check = Instant::now() + interval;
+    let mut checked_auth = None;
     while !*changes.borrow_and_update() {
-        announce(&member);
-        changes.changed().await.expect("the member has the sender");
+        {
+            let store = member.store();
+            let mut watchers = member.v2_watchers.lock();
+            watchers.announce(&store, wake);
+            let auth = Some((store.auth().revision(), store.auth().is_enabled()));
+            if auth != checked_auth || next_check <= Instant::now() {
+                watchers.wakers().for_each(|waker| wake(waker, store.v2_index() + 1));
+                checked_auth = auth;
+                next_check = Instant::now() + interval;
+            }
+        }
+        let _ = timeout_at(next_check, changes.changed()).await;
     }
     member.v2_watchers.lock().wakers().for_each(|waker| wake(waker, 0));
-}
-
-fn announce(member: &Member) {
-    let store = member.store();
-    member.v2_watchers.lock().announce(&store, wake);
 }
 
 /// If an earlier wakeup is still unread, the watcher finds this event from there.

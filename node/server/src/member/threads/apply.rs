@@ -390,7 +390,7 @@ impl ApplyThread {
             self.member.waiters.wake_delivery();
         }
         self.image.push(effects.rows);
-        if !effects.v2.is_empty() {
+        if !effects.v2.is_empty() || effects.auth {
             effects.v2.iter().for_each(|done| self.member.v2_counts.count_change(*done));
             self.member.v2_changes.send_replace(false);
         }
