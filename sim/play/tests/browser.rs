@@ -19,7 +19,7 @@ use quorate_sim::report::recorder::Recorder;
 use quorate_sim::run::{Engine, simulate, simulate_cluster};
 use serde_json::Value;
 
-const TIMEOUT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A browser process that is killed on drop.
 struct Browser(Child);

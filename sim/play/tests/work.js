@@ -163,7 +163,8 @@ async function checkDetours() {
 
   for (const [name, clicks, text] of [
     ["membership", [[3, "n2", "Remove from cluster"], [12]], "The cluster has lost a member that this lesson relies on."],
-    ["retries", [[3, "n2", "Transfer leadership here"], [12]], "The crash that this lesson needs has already happened."],
+    ["retries", [[3, "n2", "Transfer leadership here"], [12]], "n1 will crash only as the leader. Transfer leadership back to it, or start over."],
+    ["retries", [[3, "c1", "Write"], [12]], "The crash that this lesson needs has already happened."],
     ["retries", [[3, "c0", "Write"], [12]], ""],
     ["persistent-vote", [[2, "n3", "Crash"], [3, "n3", "Crash"], [4, "n3", "Pause"], [4.1, "n2", "Force timeout"], [8]], ""],
   ]) {
@@ -173,7 +174,7 @@ async function checkDetours() {
   }
 
   await openPredicted("election-restriction");
-  await follow([[3, "c0", "Write"], [3.1, "n3", "Force timeout"], [6]]);
+  await follow([[3, "c0", "Write"], [4, "n1", "Isolate"], [5, "n3", "Force timeout"], [9]]);
   expect("an assertion", $("verdict").childNodes[1].textContent.includes("because the planted bug"), true);
   setLanguage("zh");
   expect("a verdict in Chinese", $("verdict").textContent.startsWith("违反 断言"), true);

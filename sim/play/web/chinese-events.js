@@ -377,6 +377,9 @@ function inChinese(words) {
   const table = [CHINESE, WORDS_IN_CHINESE].find(table => Object.hasOwn(table, words));
   if (table) return table[words];
   if (Object.hasOwn(INVARIANTS_IN_CHINESE, words)) return INVARIANTS_IN_CHINESE[words][0];
+  // The simulator shortens a long result.
+  const whole = words.length > 1 && words.endsWith("…") && Object.keys(WORDS_IN_CHINESE).find(it => it.startsWith(words.slice(0, -1)));
+  if (whole) return WORDS_IN_CHINESE[whole];
   // Names and numbers are most of the parts.
   if (!words.includes(" ")) return words;
   if (translations.size > MAX_TRANSLATIONS) translations.clear();

@@ -218,6 +218,7 @@ const CHINESE = {
     "模拟器跳过了你的上一个操作，因为它没有目标，或者集群将无法从中恢复。",
   "The membership has not changed yet. A change needs a leader and a healthy quorum, and must leave at least one voter.":
     "成员配置尚未改变。变更需要领导者和健康的多数派，并且必须至少留下一个投票者。",
+  "n1 will crash only as the leader. Transfer leadership back to it, or start over.": "n1 只有作为领导者才会宕机。请把领导权转移回 n1，或重新开始。",
   "The crash that this lesson needs has already happened.": "本课需要的那次宕机已经发生过了。",
   "The cluster has lost a member that this lesson relies on.": "集群失去了本课所依赖的一个成员。",
   "There is no such lesson": "没有这节课",

@@ -3,6 +3,8 @@
 let isHintOpen = false;
 /// How long a lesson's result may take after the point of no return, and after the last action of a replay.
 const RESULT_WAIT = 2e6, REPLAY_WAIT = 20e6;
+/// The number of the fault that interrupts the write in the lesson on retries.
+const SCRIPTED_CRASH = 2;
 
 const currentLesson = () => about && !isTranscript() ? lessonNamed(plan.lesson) : undefined;
 const awaitsPrediction = () => currentLesson() !== undefined && plan.prediction === null;
@@ -28,6 +30,8 @@ function obstacle(lesson) {
   if (told.spoiled !== null && clock.now >= told.spoiled + RESULT_WAIT) {
     return lesson.name === "retries" ? "The crash that this lesson needs has already happened." : "After these steps, the task can no longer be done.";
   }
+  const awaitsCrash = lesson.name === "retries" && !told.faults.some(([id]) => id === SCRIPTED_CRASH);
+  if (awaitsCrash && markedLeader() > 0) return "n1 will crash only as the leader. Transfer leadership back to it, or start over.";
   if (looks.some(({ state }) => state === "gone" || state === "rejected")) return "The cluster has lost a member that this lesson relies on.";
   const isReplayOver = plan.hasSeenDamage && clock.now > plan.clicks.at(-1)?.at + REPLAY_WAIT;
   return isReplayOver ? "With the fix, your actions do not lead to the lesson's result." : null;
