@@ -17,6 +17,7 @@ for tool in strace valgrind; do
   command -v "$tool" >/dev/null || { echo "counts.sh needs $tool, a package of that name" >&2; exit 2; }
 done
 
+node/scripts/count_idle.sh
 counts=$(node/scripts/count_members.sh)
 counts+=$'\n'$(node/scripts/count_core.sh)
 if [[ -n ${RECORD:-} ]]; then
