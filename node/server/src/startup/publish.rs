@@ -5,6 +5,7 @@
 //! known, and `Told` that shutdown was requested.
 
 use std::future::pending;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use quorate_core::member::{
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;
-use tokio::task::block_in_place;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::announce;
@@ -44,9 +45,11 @@ pub(crate) async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, co
                     tracing::warn!("cannot publish this member's name yet: {failure}");
                 } else if !ready && becomes_ready(&member).await {
                     ready = true;
-                    // The member has recovered, so delete any copy of a corrupted backend.
-                    block_in_place(|| quarantine::discard(&config.data_dir.join("member")));
-                    block_in_place(|| running::create(&config.data_dir, &member.view.crashes));
+                    // After `block_in_place`, this task could outlive the runtime's timers.
+                    let (member, data_dir) = (Arc::clone(&member), config.data_dir.clone());
+                    if spawn_blocking(move || record_start(&member, &data_dir)).await.is_err() {
+                        return; // The member has stopped.
+                    }
                     tracing::info!("published local member to cluster through raft");
                     announce::serving(&config);
                     tracing::info!(name, urls = urls.join(","), "ready to serve client requests");
@@ -66,6 +69,12 @@ pub(crate) async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, co
             },
         };
     }
+}
+
+fn record_start(member: &Member, data_dir: &Path) {
+    // The member has recovered, so delete any copy of a corrupted backend.
+    quarantine::discard(&data_dir.join("member"));
+    running::create(data_dir, &member.view.crashes);
 }
 
 /// Waits until the member is ready or stops. Retries while appends are paused or the queue is full.
