@@ -10,7 +10,7 @@ use crate::session::replay;
 
 /// The simulator's limit for a file.
 const MAX_BYTES: usize = 8 << 20;
-/// As in `web/plan.js`: the first number of a click, and how long its fault lasts by itself.
+/// As in `web/plan.js`: the first number of a click, and the duration of a fault that no click ends.
 const FIRST_CLICK: u32 = 1001;
 const OPEN_END: Micros = 3600 * SECOND;
 /// The duration of a run that the user has not healed.
