@@ -18,6 +18,8 @@ pub(super) struct Presence {
     pub is_missing: bool,
     /// The previous process's last complete generation.
     previous: Option<GenerationId>,
+    /// That generation, while the member still looks for one that an earlier process expected.
+    postponed: Option<GenerationId>,
     /// That generation, if it was found before this process completed a base.
     confirmed: Option<GenerationId>,
     /// Whether the marker may exist without an alert.
@@ -34,8 +36,9 @@ impl Presence {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let previous = cx.archiver.record.last_complete().map(|(id, _)| id);
         expect(cx.state.expected.map(GenerationId).or(previous), cx);
+        let postponed = previous.filter(|id| cx.state.expected != Some(id.0));
         let is_missing = cx.state.has_marker;
-        Self { is_missing, previous, has_stale_marker: !is_missing, ..Self::default() }
+        Self { is_missing, previous, postponed, has_stale_marker: !is_missing, ..Self::default() }
     }
 
     pub(crate) fn on_lost(&mut self, id: GenerationId, cx: &mut Context, now: Now) {
@@ -109,6 +112,10 @@ impl Presence {
 
     fn on_found(&mut self, id: GenerationId, cx: &mut Context, now: Now) {
         if !self.is_missing {
+            if let Some(previous) = self.postponed.take() {
+                self.next_listing = now.monotonic;
+                return expect(Some(previous), cx);
+            }
             self.confirmed = self.previous.filter(|_| cx.state.lagging_since_ms.is_some());
             return expect(None, cx);
         }
@@ -127,6 +134,7 @@ impl Presence {
     fn end_alert(&mut self, event: Event, cx: &mut Context) {
         (self.is_missing, self.has_stale_marker, cx.state.has_marker) = (false, true, false);
         expect(None, cx);
+        self.postponed = None;
         self.confirmed = None;
         cx.events.push_back(event);
     }
