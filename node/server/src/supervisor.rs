@@ -14,7 +14,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
+use quorate_common::runtime::is_late_cancellation;
 use quorate_common::systemd;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
@@ -209,12 +211,69 @@ impl Drop for PanicGuard {
 
 /// Wraps a task that the member cannot run without, so that its panic stops the member.
 pub(crate) async fn critical<T>(task: impl Future<Output = T>) -> T {
-    let _guard = PanicGuard;
-    task.await
+    AssertUnwindSafe(task).catch_unwind().await.unwrap_or_else(|panic| {
+        if !is_late_cancellation(&*panic)
+            && let Some(supervisor) = current()
+        {
+            supervisor.record(panicked);
+        }
+        resume_unwind(panic)
+    })
 }
 
 fn panicked() -> Error {
     let thread = thread::current();
     ErrorKind::Panicked
         .with(format_args!("the {} thread panicked", thread.name().unwrap_or("member")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
+    use tokio::task::block_in_place;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn a_task_that_outlives_its_runtime_is_no_failure() {
+        let supervisor = Supervisor::new(None);
+        let runtime = supervisor.runtime("test", 1).unwrap();
+        let (entered, has_entered) = channel();
+        let (resume, may_resume) = channel();
+        let (alive, has_ended) = channel::<()>();
+        let task = critical(async move {
+            block_in_place(move || {
+                entered.send(()).unwrap();
+                may_resume.recv().unwrap();
+            });
+            sleep(LONG).await;
+        });
+        runtime.spawn(async move {
+            let _alive = alive;
+            task.await;
+        });
+        has_entered.recv().unwrap();
+        let handle = runtime.handle().clone();
+        runtime.shutdown_background();
+        let timers_have_stopped = || handle.block_on(async { sleep(LONG).await });
+        let panic = catch_unwind(AssertUnwindSafe(timers_have_stopped)).unwrap_err();
+        assert!(is_late_cancellation(&*panic));
+        resume.send(()).unwrap();
+        has_ended.recv().unwrap_err();
+        assert!(supervisor.result().is_ok());
+    }
+
+    #[test]
+    fn any_other_panic_of_a_critical_task_stops_the_member() {
+        let supervisor = Supervisor::new(None);
+        let runtime = supervisor.runtime("test", 1).unwrap();
+        let task = runtime.spawn(critical(async { panic!("a bug") }));
+        assert!(runtime.block_on(task).is_err());
+        assert_eq!(supervisor.result().unwrap_err().kind(), ErrorKind::Panicked);
+    }
 }

@@ -12,6 +12,7 @@ use quorate_core::limits::LineKind;
 
 use super::sink::Sink;
 use super::without_credentials;
+use crate::runtime::is_late_cancellation;
 
 /// The total time that an exit waits for blocked outputs.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -91,10 +92,13 @@ fn print_as(mut line: String, kind: LineKind) {
     }
 }
 
-/// Aborts the process on any panic, so that other threads cannot continue with inconsistent state.
+/// Aborts the process on a panic, so that other threads cannot continue with inconsistent state.
 /// The default hook would block on a full stderr.
 pub fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
+        if is_late_cancellation(panic.payload()) {
+            return;
+        }
         let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
         let mut report = format!("thread '{}' {panic}", thread.name().unwrap_or("<unnamed>"));
         if backtrace.status() == BacktraceStatus::Captured {
