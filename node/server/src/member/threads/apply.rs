@@ -285,7 +285,7 @@ impl ApplyThread {
         self.member.releases.on_version_change(&store);
         drop(store);
         self.member.watchers.inbox.push(HubTask::Wake);
-        self.member.v2_changes.send_replace(false);
+        self.member.v2_changes.send_modify(|_| ());
         tracing::info!(%snapshot, revision, keys, "installed a snapshot");
         self.member.snapshot_progress.installed();
         self.image.clear();
@@ -392,7 +392,7 @@ impl ApplyThread {
         self.image.push(effects.rows);
         if !effects.v2.is_empty() || effects.auth {
             effects.v2.iter().for_each(|done| self.member.v2_counts.count_change(*done));
-            self.member.v2_changes.send_replace(false);
+            self.member.v2_changes.send_modify(|_| ());
         }
         let metrics = &self.member.metrics;
         effects.facts.iter().for_each(|fact| metrics.leases.count(fact));
