@@ -10,6 +10,7 @@ pub mod hosts;
 pub mod listener;
 pub mod origins;
 pub mod remote;
+mod serve;
 pub mod tcp;
 pub mod traffic;
 pub mod wire;

@@ -111,7 +111,7 @@ fn host_name() -> String {
 /// Refreshes the endpoints from the member list, forever. With a sync interval, the members' URLs
 /// replace the configured endpoints. Otherwise they are only fallbacks.
 pub(crate) async fn sync_endpoints(proxy: Arc<Proxy>, sync_interval: Option<Duration>) {
-    let configured = proxy.upstream.endpoints();
+    let configured = proxy.upstream.pool.endpoints();
     loop {
         if let Some(members) = members(&proxy).await {
             let urls = members.iter().filter(|member| !member.is_learner);
@@ -119,7 +119,7 @@ pub(crate) async fn sync_endpoints(proxy: Arc<Proxy>, sync_interval: Option<Dura
             let endpoints =
                 merge_endpoints(&configured, urls.map(String::as_str), sync_interval.is_some());
             if !endpoints.is_empty() {
-                proxy.upstream.set_endpoints(endpoints);
+                proxy.upstream.pool.set_endpoints(endpoints);
             }
         }
         sleep(sync_interval.unwrap_or(DEFAULT_SYNC_INTERVAL)).await;

@@ -146,7 +146,7 @@ impl HttpEndpoints {
         B::Data: Send,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let (address, stream) = self.proxy.upstream.connect_http().await?;
+        let (address, stream) = self.proxy.upstream.pool.connect_http().await?;
         let (mut sender, connection) =
             http1::handshake(stream).await.map_err(|error| error.to_string())?;
         // The task exits once the response is read or dropped.

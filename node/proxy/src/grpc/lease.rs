@@ -178,7 +178,7 @@ async fn serve_group(
                 }
                 StreamEvent::End(status) => {
                     member = None;
-                    let members = proxy.upstream.endpoints().len();
+                    let members = proxy.upstream.pool.endpoints().len();
                     let pause = retry_after(&mut reopening, &status, members);
                     let Some(pause) = pause else {
                         renewals.give_up().into_iter().for_each(|reply| {

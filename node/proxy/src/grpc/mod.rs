@@ -16,6 +16,7 @@ mod flags;
 mod kv;
 mod lease;
 mod metrics;
+mod pool;
 mod port;
 mod shared_streams;
 mod targets;

@@ -68,7 +68,7 @@ impl WaitingCalls {
 }
 
 async fn probe(upstream: &Upstream, address: &Arc<str>) -> Probe {
-    let mut others = upstream.endpoints();
+    let mut others = upstream.pool.endpoints();
     others.retain(|other| other.address != *address);
     let serves_within = async |limit| timeout(limit, upstream.serves(address)).await == Ok(true);
     if others.is_empty() || serves_within(FIRST_READ_TIMEOUT).await {

@@ -249,7 +249,7 @@ impl Task {
             StreamEvent::End(status) => {
                 self.member = None;
                 self.step(WatchInput::Lost);
-                let members = self.proxy.upstream.endpoints().len();
+                let members = self.proxy.upstream.pool.endpoints().len();
                 match retry_after(&mut self.reopening, &status, members) {
                     Some(pause) => {
                         tracing::debug!("lost an upstream watch stream: {status}");

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Requests are read even while many renewals are in flight. Unread ones count against the whole
-//! connection (`node/common/src/net/listener.rs`), so several streams could get it closed, along
+//! connection (`node/common/src/net/serve.rs`), so several streams could get it closed, along
 //! with the client's watches.
 
 use std::collections::VecDeque;

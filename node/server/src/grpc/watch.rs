@@ -69,7 +69,7 @@ pub(crate) async fn serve(
 
 /// Forwards a client's requests to the hub, in order. They are read immediately, because unread
 /// ones count against the whole connection and its other streams
-/// (`node/common/src/net/listener.rs`).
+/// (`node/common/src/net/serve.rs`).
 async fn forward_requests(
     mut requests: Streaming<WatchRequest>,
     (stream, client): (StreamId, Subject),
