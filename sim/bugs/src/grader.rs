@@ -14,11 +14,13 @@ use crate::workspace::{read, target_directory};
 
 /// The short plans. The name of each starts with the number of the exercise that it targets.
 const PLANS: &str = "sim/bugs/exercises";
-const RANDOM_PLANS: u64 = 16;
+const RANDOM_PLANS: usize = 16;
+/// Plans for slow links simulate minutes. Without optimization, that can exceed [`CPU_SECONDS`].
+const MAX_PLAN_MICROS: u64 = 30_000_000;
 /// One engine is enough, and halves the time.
 const RAW: &str = "--engine=raw";
 const SHRINK_SECONDS: &str = "10";
-/// One simulation takes a few seconds at most. Elapsed time would also count a busy machine.
+/// One simulation takes about ten seconds at most. Elapsed time would also count a busy machine.
 const CPU_SECONDS: u32 = 60;
 /// In blocks of 512 bytes. A loop that prints would otherwise fill the disk.
 const OUTPUT_BLOCKS: u32 = 1 << 20;
@@ -153,8 +155,14 @@ impl<'a> Grader<'a> {
         plans.retain(|file| file.extension().is_some_and(|it| it == "plan"));
         let own = format!("{PLANS}/{}-", self.exercise.number);
         plans.sort_by_key(|file| (!file.to_string_lossy().starts_with(&own), file.clone()));
-        for seed in 1..=RANDOM_PLANS {
+        let count = plans.len() + RANDOM_PLANS;
+        let mut seed = 0;
+        while plans.len() < count {
+            seed += 1;
             let (_, plan) = self.simulate(&["plan", "--seed", &seed.to_string()])?;
+            if duration_micros(&plan).is_some_and(|micros| micros > MAX_PLAN_MICROS) {
+                continue;
+            }
             let file = self.output.join(format!("seed-{seed}.plan"));
             // A failure in a small world has no plan to shrink and no timeline.
             fs::write(&file, plan.replace("\nsmall-worlds on\n", "\n"))?;
@@ -167,6 +175,15 @@ impl<'a> Grader<'a> {
     fn simulate(&self, args: &[&str]) -> Result<(bool, String)> {
         run_limited(&self.simulator, args, &self.output.join("output"), CPU_SECONDS)
     }
+}
+
+/// Returns the duration of a generated plan, unless it has the default one.
+fn duration_micros(plan: &str) -> Option<u64> {
+    let text = plan.lines().find_map(|line| line.strip_prefix("duration "))?;
+    [("us", 1), ("ms", 1_000), ("s", 1_000_000)].into_iter().find_map(|(unit, micros)| {
+        let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
+        Some(count * micros)
+    })
 }
 
 /// stdout and stderr go to one `file`, so that `println!` and `dbg!` appear among the events.
@@ -247,6 +264,15 @@ mod tests {
         let error = run("while :; do :; done").unwrap_err();
         fs::remove_file(&file).unwrap();
         assert!(error.to_string().contains("infinite loop"), "{error}");
+    }
+
+    #[test]
+    fn a_duration_is_read_in_each_unit() {
+        let plans = ["duration 455s", "seed 1\nduration 24980ms", "duration 7us", "seed 1"];
+        assert_eq!(
+            plans.map(duration_micros),
+            [Some(455_000_000), Some(24_980_000), Some(7), None]
+        );
     }
 
     #[test]
