@@ -216,7 +216,9 @@ impl ReadOp {
                 // The corruption check must read the current data, or it would miss later
                 // corruption.
                 let is_client = !matches!(subject, Subject::System);
-                let step = match store.compaction_hash(*revision).filter(|_| is_client) {
+                // A hash that has begun must act on what its last load found.
+                let may_reuse = is_client && cursor.is_none();
+                let step = match store.compaction_hash(*revision).filter(|_| may_reuse) {
                     Some(hash) => HashStep::Done(hash),
                     None => keyspace.hash(*revision, cursor.take(), page_size, values)?,
                 };

@@ -331,6 +331,32 @@ fn a_transaction_that_fails_on_a_later_page_does_not_restart() {
     assert_eq!((0..9).find_map(|_| look().err()), Some(RequestError::Compacted));
 }
 
+/// Otherwise it would ignore a corrupted record that it has just loaded.
+#[test]
+fn a_running_hash_does_not_switch_to_the_hash_of_a_compaction() {
+    let mut node = Node::new();
+    for key in ["a", "b", "c"] {
+        node.put(key, "");
+    }
+    node.compact(4).unwrap();
+    let step = |route: &mut Route, store: &Store| {
+        let view = || unreachable!("the Raft status is not read");
+        route.read_store(store, |_| None, view, &LIMITS, |_| true).unwrap();
+    };
+    let mut running = route(Request::HashKv(4)).unwrap();
+    step(&mut running, &node.store);
+    assert_eq!(running.next(), Next::ReadStore);
+    assert!(!node.store.hash_compaction(100));
+    let compact_revisions = [running, route(Request::HashKv(4)).unwrap()].map(|mut route| {
+        while route.next() == Next::ReadStore {
+            step(&mut route, &node.store);
+        }
+        let Response::HashKv(hash) = route.finish() else { panic!("expected a hash") };
+        hash.compact_revision
+    });
+    assert_eq!(compact_revisions, [4, -1]);
+}
+
 #[test]
 fn a_renewal_reports_the_revision_from_before_it_was_forwarded() {
     let mut store = store(&["a"]);
