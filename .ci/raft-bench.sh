@@ -15,7 +15,7 @@ instructions() {
 }
 
 # Each batch size, with its bound in percent.
-for bound in 1:84 64:60 4096:76; do
+for bound in 1:82 64:102 4096:99; do
   batch=${bound%:*} max=${bound#*:}
   ours=$(instructions quorate-raft "$batch")
   theirs=$(instructions raft-rs "$batch")

@@ -80,7 +80,7 @@ fn median(mut values: [f64; ROUNDS]) -> f64 {
 
 fn compare(entries: u64) {
     println!("| Batch | quorate-raft | raft-rs | Ratio |\n|---:|---:|---:|---:|");
-    for batch in BATCHES {
+    for batch in BATCHES.into_iter().filter(|batch| *batch <= entries) {
         let pair = |()| {
             (measure::<quorate::Nodes>(batch, entries), measure::<raft_rs::Nodes>(batch, entries))
         };

@@ -1,6 +1,6 @@
 //! Drives raft-rs as its manual does, with the settings that its users choose for throughput.
 
-use raft::prelude::{Config, Entry, Message, RawNode};
+use raft::prelude::{Config, Entry, Message, MessageType, RawNode};
 use raft::storage::MemStorage;
 
 use crate::{Cluster, Machine, NODES};
@@ -8,6 +8,8 @@ use crate::{Cluster, Machine, NODES};
 pub struct Nodes {
     nodes: Vec<Node>,
     network: Vec<Message>,
+    /// Proposed together, because `RawNode::propose` builds messages for each entry.
+    batch: Vec<Entry>,
 }
 
 struct Node {
@@ -61,17 +63,24 @@ impl Cluster for Nodes {
             let raft = RawNode::new(&config, storage, &logger).expect("the settings are valid");
             Node { raft, machine: Machine::default() }
         };
-        let mut cluster = Self { nodes: (1..=NODES).map(node).collect(), network: Vec::new() };
+        let nodes = (1..=NODES).map(node).collect();
+        let mut cluster = Self { nodes, network: Vec::new(), batch: Vec::new() };
         cluster.nodes[0].raft.campaign().expect("it is a voter");
         cluster.settle();
         cluster
     }
 
     fn propose(&mut self, command: Vec<u8>) {
-        self.nodes[0].raft.propose(Vec::new(), command).expect("the first node leads");
+        self.batch.push(Entry { data: command.into(), ..Entry::default() });
     }
 
     fn settle(&mut self) {
+        if !self.batch.is_empty() {
+            let mut proposal = Message { from: 1, ..Message::default() };
+            proposal.set_msg_type(MessageType::MsgPropose);
+            proposal.set_entries(std::mem::take(&mut self.batch).into());
+            self.nodes[0].raft.step(proposal).expect("the first node leads");
+        }
         loop {
             for node in &mut self.nodes {
                 while node.raft.has_ready() {
