@@ -235,7 +235,8 @@ mod tests {
             archiver.record.add(id);
             archiver.record.set_completed(id, Some(0));
         }
-        Context { config, archiver, state: State::new(0, config.owner), events: VecDeque::new() }
+        let state = State::new(0, config.owner);
+        Context { config, archiver, state, events: VecDeque::new(), suspect: None }
     }
 
     #[test]

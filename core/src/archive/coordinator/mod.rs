@@ -110,6 +110,8 @@ struct Context {
     archiver: Archiver,
     state: State,
     events: VecDeque<Event>,
+    /// A generation that is recorded as defective only as a precaution, until it has been inspected.
+    suspect: Option<GenerationId>,
 }
 
 #[derive(Debug, Default)]
@@ -152,6 +154,7 @@ impl Coordinator {
             archiver: Archiver::new(config, seed, saved.record, store, now),
             state: loaded.unwrap_or_else(new_state),
             events: VecDeque::new(),
+            suspect: None,
         };
         cx.archiver.retention.base_check = Some(BaseCheck::default());
         if is_corrupted {

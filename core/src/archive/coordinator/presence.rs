@@ -125,6 +125,7 @@ impl Presence {
             && !cx.is_writing(last)
         {
             cx.archiver.record.set_defective(last);
+            cx.suspect = Some(last);
         }
         cx.archiver.retention.request_audit();
         self.quiet_until = now.monotonic + cx.minute();

@@ -91,6 +91,9 @@ impl Survey {
         if !is_intact && needed(cx, now).any(|id| id == generation.id()) {
             cx.report_loss(generation.id(), now);
         }
+        if cx.suspect == Some(generation.id()) {
+            cx.suspect = None;
+        }
     }
 }
 
@@ -107,7 +110,10 @@ fn needed(cx: &Context, now: Now) -> impl Iterator<Item = GenerationId> {
         |(_, completed): (_, u64)| has_elapsed(cx.config.retention, completed, now.unix_ms);
     let expired = usable.clone().enumerate().filter(|(_, it)| covers_period(*it)).last();
     let ids = usable.skip(expired.map_or(0, |(count, _)| count)).map(|(id, _)| id);
-    ids.filter(|id| !cx.is_writing(*id) && !cx.archiver.retention.continued.contains(id))
+    let complete = cx.archiver.record.generations().iter().filter(|it| it.completed.is_some());
+    let suspect = complete.map(|it| it.id).find(|id| cx.suspect == Some(*id));
+    ids.chain(suspect)
+        .filter(|id| !cx.is_writing(*id) && !cx.archiver.retention.continued.contains(id))
 }
 
 /// Whether the names of its objects contradict the cluster or a state that this process has archived.

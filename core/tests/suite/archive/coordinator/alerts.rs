@@ -42,6 +42,26 @@ fn an_unmounted_volume_raises_an_alert_until_it_returns() {
 }
 
 #[test]
+fn a_generation_under_the_mount_point_is_lost_unless_it_was_copied() {
+    for is_copied in [false, true] {
+        let mut machine = Machine::new(config());
+        let volume = take(&mut machine.bucket.objects);
+        machine.crash();
+        machine.write(10, 1);
+        machine.seconds_until_archived();
+        if !is_copied {
+            machine.bucket.objects.clear();
+        }
+        machine.bucket.objects.extend(volume);
+        machine.crash();
+        machine.wait(300);
+        let status = machine.status();
+        assert!(!status.is_history_missing);
+        assert_eq!(status.lost_generations, u64::from(!is_copied));
+    }
+}
+
+#[test]
 fn deleting_the_marker_ends_the_alert_even_before_another_base_is_complete() {
     let mut machine = Machine::new(config());
     machine.bucket.objects.clear();
