@@ -1,5 +1,6 @@
 //! `quorate-sim sweep` and `quorate-sim hash`: run a range of seeds.
 
+use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -43,8 +44,8 @@ pub(crate) struct SweepArgs {
     #[arg(long)]
     threads: Option<usize>,
     /// Stop after this many failed seeds.
-    #[arg(long, default_value_t = 10)]
-    failures: usize,
+    #[arg(long, default_value = "10")]
+    failures: NonZeroUsize,
 }
 
 pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
@@ -53,7 +54,7 @@ pub(crate) fn run_many(args: &SweepArgs) -> CliResult {
     let engine = file.as_ref().map_or(args.engine.unwrap_or(Engine::Raw), |file| file.engine);
     check_build(engine, args.planted)?;
     let mut sweep = Sweep::new(args.seeds.clone(), engine);
-    (sweep.planted, sweep.enough) = (args.planted, args.failures);
+    (sweep.planted, sweep.enough) = (args.planted, args.failures.get());
     sweep.threads = args.threads.unwrap_or(sweep.threads);
     sweep.ignored = file.as_ref().map_or(args.ignore.checks.unwrap_or_default(), |it| it.ignored);
     let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
