@@ -216,7 +216,8 @@ impl Checker for Failover {
         _: bool,
     ) -> Check {
         // A member that has won its own pre-vote is already in the term that its rivals request.
-        if turn.after.role == RoleKind::Candidate && turn.after.term > turn.before.term {
+        // It may have yielded to one of them within the same turn.
+        if turn.after.vote == Some(id(member)) && turn.after.term > turn.before.term {
             self.followers[member].requests.values_mut().for_each(|open| open.may_deny = true);
         }
         self.has_campaigned =
